@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 )
 
@@ -94,6 +95,7 @@ func SumFile(fd int, size int64, cached bool) (uint64, error) {
 			}
 			_, _ = h.Write(part[:k]) // cannot fail
 			at, n = at+int64(k), n-int64(k)
+			progress.Made()
 		}
 		return nil
 	}

@@ -5,6 +5,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/progress"
 )
 
 // disk makes the journal's own changes to the file system.
@@ -20,6 +22,9 @@ func (d disk) do(op string, call func() error) error {
 	}
 	for {
 		if err := call(); err != unix.EINTR {
+			if err == nil {
+				progress.Made()
+			}
 			return err
 		}
 	}

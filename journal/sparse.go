@@ -7,7 +7,11 @@ import (
 	"os"
 
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/progress"
 )
+
+// copyPiece is how many bytes are copied between reports of progress.
+const copyPiece = 32 << 20
 
 // copySparse copies the first bytes of a file into an empty one, and leaves holes.
 func copySparse(to, from *os.File, size int64) error {
@@ -18,8 +22,13 @@ func copySparse(to, from *os.File, size int64) error {
 		if _, err := to.Seek(at, io.SeekStart); err != nil {
 			return err
 		}
-		_, err := io.Copy(to, io.LimitReader(from, end-at)) // copy_file_range, where it can
-		return err
+		for ; at < end; at += copyPiece {
+			if _, err := io.Copy(to, io.LimitReader(from, min(copyPiece, end-at))); err != nil { // copy_file_range, where it can
+				return err
+			}
+			progress.Made()
+		}
+		return nil
 	})
 }
 
@@ -54,6 +63,7 @@ func copyDiffering(to, from *os.File, size int64) error {
 				}
 			}
 			at += int64(n)
+			progress.Made()
 		}
 		return nil
 	})

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/access"
 )
@@ -170,6 +171,7 @@ func (s *survey) walk(ctx context.Context, d folder) error {
 	slices.Sort(touched)
 	for _, name := range slices.Compact(touched) {
 		f, err := s.v.lookFresh(d.fd, name)
+		progress.Made()
 		if f.id != nothing && !f.is(unix.S_IFREG) {
 			s.findMaker(f.id)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/access"
 )
@@ -54,6 +55,7 @@ func (j *Journal) keepWriters(ctx context.Context, writers []Writer) (notes []st
 			wg.Go(func() {
 				defer func() { <-turns }()
 				results[i], errs[i] = k.keep(w, late[i], imaged)
+				progress.Made()
 			})
 		}
 		wg.Wait()
@@ -241,6 +243,7 @@ func (j *Journal) send(ctx context.Context, writers []Writer) (late map[int]bool
 		select {
 		case i := <-sent:
 			delete(late, i)
+			progress.Made()
 		case <-wait.Done():
 			stop()
 			return late

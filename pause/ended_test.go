@@ -2,8 +2,10 @@ package pause
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -134,6 +136,8 @@ func TestVfork(t *testing.T) {
 	var no *Refusal
 	if _, err := pod.Freeze(testCtx(t), 1); !errors.As(err, &no) || !no.Retry || !errors.Is(err, unix.EIO) {
 		t.Errorf("%v", err)
+	} else if want := fmt.Sprintf("process %d (kids), which is blocked in the kernel", p.pid()); !strings.Contains(err.Error(), want) {
+		t.Errorf("no %q in: %v", want, err)
 	}
 	if err := pod.Close(); err != nil {
 		t.Error(err)

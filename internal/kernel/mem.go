@@ -78,6 +78,7 @@ func (s *Sys) transfer(op string, pid int, local [][]byte, remote []Range, call 
 		if n == 0 {
 			return &Error{Op: op, PID: pid, Errno: unix.EFAULT}
 		}
+		progressed(s)
 		lc.advance(n)
 		rc.advance(uint64(n))
 	}

@@ -60,6 +60,7 @@ func (s *Sys) PagemapRead(pagemap *os.File, pid int, ranges []Range, match func(
 				}
 				return nil, wrap(op, pid, err)
 			}
+			progressed(s)
 			for i := 0; i+8 <= n; i += 8 {
 				if match(binary.LittleEndian.Uint64(buf[i:])) {
 					if k := len(out) - 1; k >= 0 && out[k].End == r.Start {

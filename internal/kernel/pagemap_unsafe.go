@@ -91,6 +91,7 @@ func (s *Sys) PagemapScan(pagemap *os.File, pid int, scan Scan) ([]PageRegion, e
 		if arg.walkEnd <= scan.Start {
 			return nil, &Error{Op: op, PID: pid, Errno: unix.EIO}
 		}
+		progressed(s)
 		scan.Start = arg.walkEnd
 	}
 	return out, nil

@@ -1,6 +1,10 @@
 package kernel
 
-import "golang.org/x/sys/unix"
+import (
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/progress"
+)
 
 // Hook is asked before a kernel call named op about process or thread pid. A
 // non-zero answer makes the call fail with that errno without being made.
@@ -9,11 +13,15 @@ type Hook func(op string, pid int) unix.Errno
 
 // Sys makes kernel calls. The nil *Sys makes them without a hook.
 type Sys struct {
-	hook Hook
+	hook  Hook
+	polls bool
 }
 
 // New returns a Sys that asks hook, when it is not nil, before every call.
 func New(hook Hook) *Sys { return &Sys{hook: hook} }
+
+// Polling returns a Sys for periodic tasks, whose calls are no progress.
+func Polling() *Sys { return &Sys{polls: true} }
 
 // Check asks the hook about an operation that is not a method of Sys, such as
 // a system call that a tracer is about to inject.
@@ -34,7 +42,7 @@ func (s *Sys) do(op string, pid int, call func() error) error {
 	if err := s.Check(op, pid); err != nil {
 		return err
 	}
-	return wrap(op, pid, call())
+	return ended(s, op, pid, call())
 }
 
 // get is do for a call that returns a value.
@@ -43,7 +51,29 @@ func get[T any](s *Sys, op string, pid int, call func() (T, error)) (v T, err er
 		return v, err
 	}
 	v, err = call()
-	return v, wrap(op, pid, err)
+	return v, ended(s, op, pid, err)
+}
+
+// ended wraps the error of a call. Its success is progress if a step makes such a call for each thread,
+// descriptor or mapping, and no loop polls with it.
+func ended(s *Sys, op string, pid int, err error) error {
+	if err != nil {
+		return wrap(op, pid, err)
+	}
+	switch op {
+	case "ptrace getregs", "ptrace setregs", "ptrace detach", "ptrace getregset xstate", "pidfd_getfd", "kcmp",
+		"getsockname", "setsockopt", "setsockopt TCP_REPAIR", "setsockopt TCP_REPAIR_OFF", "setsockopt TCP_REPAIR_QUEUE",
+		"setsockopt SO_ATTACH_FILTER", "setsockopt SO_DETACH_FILTER", "bind", "epoll_ctl add",
+		"pread /proc/pid/mem", "pwrite /proc/pid/mem", "clear soft-dirty", "uffd register":
+		progressed(s)
+	}
+	return nil
+}
+
+func progressed(s *Sys) {
+	if s == nil || !s.polls {
+		progress.Made()
+	}
 }
 
 // getFD is get for a call that returns a descriptor, which is -1 after an error.

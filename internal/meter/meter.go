@@ -22,6 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 )
 
@@ -38,6 +39,9 @@ const (
 	Store  Stage = "store"  // an image goes to a shared directory
 	Load   Stage = "load"   // memory is put back
 )
+
+// Work is no stage, and has no bytes. Done is a count of package progress, of a pod's supervisor.
+const Work Stage = "work"
 
 // Stages lists the stages in the order in which they happen.
 func Stages() []Stage { return []Stage{Move, Write, Fetch, Verify, Copy, Store, Load} }
@@ -57,6 +61,8 @@ type Reading struct {
 	Done  int64  `json:"done"`
 	Total int64  `json:"total"`
 	Ended bool   `json:"ended,omitempty"`
+
+	Awaited string `json:"awaited,omitempty"` // of Work that makes no progress: what it waits for
 }
 
 // linger is how long a task is listed as ended: longer than the time between two requests for leases.
@@ -122,8 +128,11 @@ func From(ctx context.Context) *Task {
 	return t
 }
 
-// Add counts n more bytes as done.
+// Add counts n more bytes as done. That is progress of the process, also if t is nil.
 func (t *Task) Add(n int) {
+	if n > 0 {
+		progress.Made()
+	}
 	if t != nil {
 		t.done.Add(int64(n))
 	}
@@ -160,9 +169,6 @@ func (t *Task) end(complete bool) {
 
 // Reader counts what is read from r as done.
 func (t *Task) Reader(r io.Reader) io.Reader {
-	if t == nil {
-		return r
-	}
 	return counted{r, t}
 }
 

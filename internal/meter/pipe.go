@@ -69,7 +69,7 @@ func Skim(ctx context.Context, r io.Reader) io.Reader {
 			return failed{err}
 		}
 		for _, got := range all {
-			if id, ok := ended[got.Stage]; ok && id == got.ID || !got.Valid() {
+			if id, ok := ended[got.Stage]; ok && id == got.ID || !got.Valid() || got.Stage == Work {
 				continue
 			}
 			if running[got.Stage] == nil {
@@ -86,7 +86,7 @@ func Skim(ctx context.Context, r io.Reader) io.Reader {
 // Valid reports whether a reading of another process makes sense.
 func (r Reading) Valid() bool {
 	const most = 1 << 48 // sums over all pods do not overflow
-	return slices.Contains(Stages(), r.Stage) && 0 <= r.Done && r.Done <= r.Total && r.Total <= most
+	return (r.Stage == Work || slices.Contains(Stages(), r.Stage)) && 0 <= r.Done && r.Done <= r.Total && r.Total <= most
 }
 
 func (t *Task) follow(r Reading) {

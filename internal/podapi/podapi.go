@@ -120,7 +120,7 @@ type PhaseRequest struct {
 	Header
 	Op         Op                 `json:"op"`
 	Epoch      job.Epoch          `json:"epoch"`
-	DeadlineMS int64              `json:"deadline_ms"`     // from receipt, CLOCK_MONOTONIC
+	DeadlineMS int64              `json:"deadline_ms"`     // from receipt or the job's last progress, CLOCK_MONOTONIC
 	Peers      json.RawMessage    `json:"peers,omitempty"` // Resume: the other ends of this pod's connections, as stream.Match returned them
 	Lost       []job.PodIndex     `json:"lost,omitempty"`  // Rollback: pods that are rebuilt
 	Book       []job.PodAddress   `json:"book,omitempty"`  // Rollback, Restore: the new address book
@@ -182,6 +182,9 @@ type Lease struct {
 	Header
 	TTLMS  int64 `json:"ttl_ms"`
 	SentNS int64 `json:"sent_ns"` // CLOCK_BOOTTIME of the local lamd when it asked the leader
+
+	// Progress changes when any pod of the job makes progress. The deadline of the others starts again then.
+	Progress uint64 `json:"progress,omitempty"`
 }
 
 // StdinTaken answers POST PathStdin. Everything below Offset was accepted. No recovery will ask again for
@@ -231,6 +234,8 @@ type Status struct {
 	SupervisorPID int          `json:"supervisor_pid"`
 	StdinOffset   int64        `json:"stdin_offset"` // where POST /v1/stdin continues
 	InitPID       int          `json:"init_pid"`     // pod-init as the node sees it; when it exits, every rank ends
+
+	Progress uint64 `json:"progress,omitempty"` // changes as the supervisor gets work done
 }
 
 // RankStatus is the state of one rank of a pod. PID is as the supervisor sees

@@ -80,7 +80,7 @@ func reapThreads(pid int) (stop func()) {
 	return func() { close(done); reaper.Wait() }
 }
 
-// deadlineOf returns ctx's deadline, or a default one.
+// deadlineOf returns ctx's deadline, or a default one. It moves with progress, so each wait asks anew.
 func deadlineOf(ctx context.Context) time.Time {
 	if d, ok := ctx.Deadline(); ok {
 		return d
@@ -200,7 +200,7 @@ func (f *Frozen) stopAll(ctx context.Context) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		n, err := f.stopNew(ended, deadlineOf(ctx))
+		n, err := f.stopNew(ctx, ended)
 		if err != nil || n == 0 {
 			return err
 		}
@@ -210,7 +210,7 @@ func (f *Frozen) stopAll(ctx context.Context) error {
 // stopNew stops the threads that are not stopped yet and returns how many it
 // found. Those that had ended are added to ended and not counted again. All are
 // told to stop before the first one is waited for.
-func (f *Frozen) stopNew(ended map[int]bool, deadline time.Time) (int, error) {
+func (f *Frozen) stopNew(ctx context.Context, ended map[int]bool) (int, error) {
 	tids, err := procfs.Tasks(f.PID)
 	if err != nil {
 		if errors.Is(err, os.ErrNotExist) {
@@ -225,7 +225,7 @@ func (f *Frozen) stopNew(ended map[int]bool, deadline time.Time) (int, error) {
 			continue
 		}
 		seen++
-		ok, err := f.seize(tid, deadline)
+		ok, err := f.seize(tid, deadlineOf(ctx))
 		if err != nil {
 			return 0, err
 		}
@@ -251,7 +251,7 @@ func (f *Frozen) stopNew(ended map[int]bool, deadline time.Time) (int, error) {
 		}
 	}
 	for _, th := range asked {
-		if err := f.firstStop(th, deadline); err != nil {
+		if err := f.firstStop(th, deadlineOf(ctx)); err != nil {
 			return 0, err
 		}
 	}
@@ -288,7 +288,7 @@ func (f *Frozen) seize(tid int, deadline time.Time) (bool, error) {
 // firstStop waits for the stop that Interrupt asked for and notes what kind of
 // stop it is. A thread that ended instead is dropped.
 func (f *Frozen) firstStop(th *Thread, deadline time.Time) error {
-	ws, err := f.sys.WaitStop(th.TID, deadline)
+	ws, err := awaitStop(f.sys, f.PID, th.TID, deadline)
 	if errors.Is(err, kernel.ErrGone) || errors.Is(err, unix.ECHILD) { // the latter: reapThreads was faster
 		f.forget(th)
 		return nil

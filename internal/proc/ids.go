@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/progress"
 )
 
 // A rollback recreates threads, zombies and System V objects with their old ids. Choosing an id takes
@@ -133,7 +134,7 @@ func (f *Frozen) inNamespace(ctx context.Context, kind string, use func(helper *
 	} else if f.inOurs("user") || f.inOurs(kind) { // else it is in a container inside root's sandbox
 		return errorf(f.PID, "choose an id in its %s namespace: %w", kind, err)
 	}
-	if err := lockNamespace(ns, deadlineOf(ctx)); err != nil {
+	if err := lockNamespace(ctx, ns); err != nil {
 		return errorf(f.PID, "lock its %s namespace: %w", kind, err)
 	}
 	t := NewTracer(kernel.New(nil))
@@ -178,14 +179,16 @@ func ownerOf(ns *os.File) (*os.File, error) {
 }
 
 // lockNamespace locks ns until it is closed.
-func lockNamespace(ns *os.File, deadline time.Time) error {
+func lockNamespace(ctx context.Context, ns *os.File) error {
+	ctx, cancel := progress.WithTimeout(ctx, time.Until(deadlineOf(ctx))) // all processes of a pod may be in line
+	defer cancel()
 	for {
 		err := unix.Flock(int(ns.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 		if !errors.Is(err, unix.EWOULDBLOCK) {
 			return err
 		}
-		if time.Now().After(deadline) {
-			return kernel.ErrTimeout
+		if ctx.Err() != nil {
+			return fmt.Errorf("%w: %w", kernel.ErrTimeout, ctx.Err())
 		}
 		time.Sleep(time.Millisecond)
 	}

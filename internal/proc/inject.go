@@ -277,6 +277,7 @@ func (f *Frozen) runTo(ctx context.Context, th *Thread, end uint64, onEvent func
 			if stop, err := onEvent(event); err != nil || stop {
 				return now, err
 			}
+			deadline = deadlineOf(ctx)
 			continue
 		}
 		if event != 0 || ws.StopSignal() == unix.SIGSTOP {

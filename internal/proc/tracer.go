@@ -16,7 +16,7 @@ import (
 // ErrClosed is returned by a Tracer after Close.
 var ErrClosed = errors.New("proc: tracer is closed")
 
-// waitLimit bounds the wait for a stop when the caller's context has no
+// waitLimit bounds the wait for a stop without progress when the caller's context has no
 // deadline, and the waits of the undo paths.
 const waitLimit = 5 * time.Second
 

@@ -133,7 +133,7 @@ func (r *readers) add(pid int) {
 // among finds the readers among the processes. Without open, only pipes count that
 // nobody writes to any more.
 func (w *Wait) among(open bool) (r readers, err error) {
-	sys := kernel.New(nil)
+	sys := kernel.Polling()
 	for {
 		before, err := w.Below()
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
@@ -32,7 +33,7 @@ type Settling struct {
 	Replace func(ctx context.Context, sockets map[uint64]int) error
 }
 
-// Bounds of Settle.
+// Bounds of Settle. meeting and agreed count the time without progress.
 const (
 	joining  = 2 * time.Second  // for new connections; those that take longer wait for the next checkpoint
 	meeting  = 3 * time.Second  // until both pods have agreed, the above included
@@ -87,7 +88,7 @@ func (set *Set) Settle(ctx context.Context, rec *Record, peers []Mark, how Settl
 	if err = errors.Join(errs...); errors.Is(err, ErrTorn) {
 		return 0, err
 	}
-	alone, stop := context.WithTimeout(context.WithoutCancel(ctx), agreed) // depends on no other pod
+	alone, stop := progress.WithTimeout(context.WithoutCancel(ctx), agreed) // depends on no other pod
 	defer stop()
 	if err := set.replace(alone, fresh, how); err != nil {
 		return 0, fmt.Errorf("stream: %w: %w", ErrTorn, err)
@@ -102,7 +103,7 @@ func (set *Set) Settle(ctx context.Context, rec *Record, peers []Mark, how Settl
 
 // outlast returns the context for the work that the pods have agreed on.
 func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
-	bound, cancel := context.WithTimeout(context.WithoutCancel(ctx), agreed)
+	bound, cancel := progress.WithTimeout(context.WithoutCancel(ctx), agreed)
 	off := context.AfterFunc(ctx, func() {
 		_ = sleep(bound, lastWord) // else it has ended
 		cancel()

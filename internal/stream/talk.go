@@ -12,6 +12,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/lampause/lampause/internal/progress"
 )
 
 // talk is the exchange of Settle with one other pod, over a dedicated connection. Both ends do the
@@ -76,7 +78,7 @@ func (t *talk) run(ctx, bound context.Context, rec *Record) error {
 
 // meet agrees with the other pod on the moves.
 func (t *talk) meet(ctx, bound context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, meeting)
+	ctx, cancel := progress.WithTimeout(ctx, meeting)
 	defer cancel()
 	if err := t.join(ctx); err != nil {
 		return err

@@ -15,8 +15,8 @@ const (
 )
 
 // awake waits until this process has run for limit, or ctx ends, and returns how long it has run. It
-// reports that to progress after every slice.
-func awake(ctx context.Context, limit time.Duration, progress func(time.Duration)) (ran time.Duration) {
+// passes that to each after every slice, and goes on from what each returns.
+func awake(ctx context.Context, limit time.Duration, each func(time.Duration) time.Duration) (ran time.Duration) {
 	for last := time.Now(); ran < limit; {
 		step := min(slice, limit-ran)
 		more := Sleep(ctx, step)
@@ -27,7 +27,7 @@ func awake(ctx context.Context, limit time.Duration, progress func(time.Duration
 		if ran += gap; !more {
 			break
 		}
-		progress(ran)
+		ran = each(ran)
 	}
 	return ran
 }
@@ -36,7 +36,7 @@ func awake(ctx context.Context, limit time.Duration, progress func(time.Duration
 func Stopwatch() (stop func() time.Duration) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan time.Duration, 1)
-	go func() { ran <- awake(ctx, 1<<63-1, func(time.Duration) {}) }()
+	go func() { ran <- awake(ctx, 1<<63-1, func(d time.Duration) time.Duration { return d }) }()
 	return sync.OnceValue(func() time.Duration {
 		cancel()
 		return <-ran
@@ -46,14 +46,29 @@ func Stopwatch() (stop func() time.Duration) {
 // WithTimeout is context.WithTimeout without the time for which this process is suspended. The context's
 // deadline is therefore an estimate that moves.
 func WithTimeout(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	return WhileChanging(parent, d, func() uint64 { return 0 }, func() error { return context.DeadlineExceeded })
+}
+
+// WhileChanging is WithTimeout whose time starts again whenever count has changed. expired returns the
+// context's error when the time is up. count must be safe for concurrent use.
+func WhileChanging(parent context.Context, d time.Duration, count func() uint64, expired func() error) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(parent)
-	t := &timeout{Context: ctx, done: make(chan struct{})}
+	t := &timeout{Context: ctx, whole: d, count: count, done: make(chan struct{})}
 	t.left.Store(int64(d))
+	t.seen.Store(count())
 	go func() {
 		defer close(t.done)
-		awake(ctx, d, func(ran time.Duration) { t.left.Store(int64(d - ran)) })
+		awake(ctx, d, func(ran time.Duration) time.Duration {
+			now := count()
+			if now != t.seen.Load() {
+				ran = 0
+			}
+			t.left.Store(int64(d - ran))
+			t.seen.Store(now)
+			return ran
+		})
 		if t.err = ctx.Err(); t.err == nil {
-			t.err = context.DeadlineExceeded
+			t.err = expired()
 		}
 	}()
 	return t, cancel
@@ -62,14 +77,22 @@ func WithTimeout(parent context.Context, d time.Duration) (context.Context, cont
 type timeout struct {
 	context.Context //nolint:containedctx // it is a context
 
-	left atomic.Int64 // a time.Duration
+	whole time.Duration
+	count func() uint64
+
+	seen atomic.Uint64 // count, when left was stored
+	left atomic.Int64  // a time.Duration
 	done chan struct{}
 	err  error // set before done is closed
 }
 
 // Deadline implements context.Context.
 func (t *timeout) Deadline() (time.Time, bool) {
-	own := time.Now().Add(time.Duration(t.left.Load()))
+	left := t.whole
+	if t.count() == t.seen.Load() || Closed(t.done) {
+		left = time.Duration(t.left.Load())
+	}
+	own := time.Now().Add(left)
 	if parent, ok := t.Context.Deadline(); ok && parent.Before(own) {
 		return parent, true
 	}

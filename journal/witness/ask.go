@@ -7,9 +7,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/progress"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -61,6 +66,9 @@ func Ask(ctx context.Context, to Asker, o Order) (Answer, error) {
 		defer stopWith(ctx, func() { _, _ = Ask(whole, to, Order{Op: Stop}) })() // the answer to Back says what became of it
 		ctx = whole
 	}
+	if slices.Contains([]Op{Start, Begin, Flush, Back, Refresh, Replan, Save}, o.Op) { // no process runs, whose calls would count
+		defer follow(ctx, to, o.Op)()
+	}
 	raw, err := to.Ask(ctx, question)
 	if err != nil {
 		return Answer{}, fmt.Errorf("files: %s: %w", o.Op, err)
@@ -76,6 +84,39 @@ func Ask(ctx context.Context, to Asker, o Order) (Answer, error) {
 		return s.Answer, nil
 	}
 	return s.Answer, &failed{text: s.Failure.Text, is: sentinels()[s.Failure.Code]}
+}
+
+// followEvery is how often a witness that works on an order is asked for its progress.
+const followEvery = 500 * time.Millisecond
+
+// follow makes the progress of the witness that of this process, until stop is called.
+func follow(ctx context.Context, to Asker, op Op) (stop func()) {
+	var last atomic.Pointer[Answer]
+	done := progress.Await(func() string {
+		what := fmt.Sprintf("the journal of the job's files (%s)", op)
+		if a := last.Load(); a != nil && a.Awaited != "" {
+			what += ", which waits for " + a.Awaited
+		}
+		return what
+	})
+	ctx, cancel := context.WithCancel(ctx)
+	var following sync.WaitGroup
+	following.Go(func() {
+		for range wait.Ticks(ctx, followEvery) {
+			a, err := Ask(ctx, to, Order{Op: Progress})
+			if err != nil { // the order fails too, or the init is of an earlier release
+				return
+			}
+			if before := last.Swap(&a); before != nil && before.Progress != a.Progress {
+				progress.Made()
+			}
+		}
+	})
+	return func() {
+		cancel()
+		following.Wait()
+		done()
+	}
 }
 
 // stopWith calls stop once ctx ends. The returned function cancels this, and waits for a stop that

@@ -10,7 +10,7 @@ import (
 // Op is what is asked of the witness of a pod.
 type Op string
 
-// The ops are the methods of journal.Journal, except for Stop and those from Watch on.
+// The ops are the methods of journal.Journal, except for Stop, Progress and those from Watch on.
 const (
 	Open    Op = "open"    // cover Dirs under Key, maybe Shared; the calls are announced from then on. Before any process is started
 	Start   Op = "start"   // epoch 0, before any process is started; the next Begin or Back reports a failure
@@ -21,6 +21,8 @@ const (
 	Refresh Op = "refresh" // once all pods have answered Back
 	End     Op = "end"     // the job's files are final
 	Stop    Op = "stop"    // stops a running Back where it is: another Back will start over
+
+	Progress Op = "progress" // of the orders under way
 
 	Overtaken Op = "overtaken" // once the processes are stopped
 	Confess   Op = "confess"   // as Node, with Playing; it flushes first
@@ -103,6 +105,9 @@ type Answer struct {
 	Overtaken bool          `json:"overtaken,omitempty"`
 	Overruns  []job.Overrun `json:"overruns,omitempty"`
 	Opened    []string      `json:"opened,omitempty"`
+
+	Progress uint64 `json:"progress,omitempty"` // of that op: progress.Count
+	Awaited  string `json:"awaited,omitempty"`  // likewise
 
 	Filters   map[int][]byte `json:"filters,omitempty"`   // Plan, Replan: for every process, by pid; none if nothing is to be swapped
 	Unwatched bool           `json:"unwatched,omitempty"` // Replan: the journal counts on writes that would not be announced

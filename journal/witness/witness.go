@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/internal/sigtrace"
 	"github.com/lampause/lampause/internal/unmapped"
@@ -95,7 +96,9 @@ func (w *Witness) Handle(question []byte) func() ([]byte, error) {
 	}
 	return func() ([]byte, error) {
 		defer stop()
-		if !done {
+		if o.Op == Progress {
+			a.Progress, a.Awaited = progress.Count(), progress.Awaited()
+		} else if !done {
 			a, err = w.do(ctx, o)
 		}
 		return answered(a, err)

@@ -27,7 +27,11 @@ const checkMax = 20 * time.Second
 //
 // Expected errors: those of this node's store. If no holder could supply the image, the
 // reply says so.
-func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (out nodeapi.CopyReply, _ error) {
+func (k *Keeper) Copy(ctx context.Context, r nodeapi.CopyRequest) (nodeapi.CopyReply, error) {
+	return k.copies.Do(ctx, r, k.copy)
+}
+
+func (k *Keeper) copy(ctx context.Context, r nodeapi.CopyRequest) (out nodeapi.CopyReply, _ error) {
 	ctx = k.Board.Attach(ctx, meter.Subject{Job: r.Job, Pod: r.Pod, Epoch: r.Epoch})
 	unlock, err := k.copying.Lock(ctx, imageKey{r.Job, r.Epoch, r.Pod})
 	if err != nil {

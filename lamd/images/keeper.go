@@ -57,6 +57,7 @@ type Keeper struct {
 	// owner carries out a request with the rights of a job's owner, and returns the answer.
 	owner func(context.Context, nodeapi.SharedRequest) (io.ReadCloser, error)
 
+	copies   nodeapi.Joined[nodeapi.CopyRequest, nodeapi.CopyReply]
 	copying  keylock.Locks[imageKey] // a repeated copy waits for the first one
 	beating  keylock.Locks[job.ID]   // a hung file server blocks one process per job, not one per beat
 	removing keylock.Locks[job.ID]   // a repeated drop of a whole job waits for the first one

@@ -1,11 +1,13 @@
 package lead
 
 import (
+	"maps"
 	"slices"
 	"sync"
 
 	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
 	"github.com/lampause/lampause/scheduler/conduct"
 )
@@ -16,8 +18,10 @@ const stride = 16 << 20
 // progress is what nodes have said of their long operations in this term. A task that has ended is kept
 // until another replaces it or its job is gone. The zero value is ready. It is safe for concurrent use.
 type progress struct {
-	mu sync.Mutex
-	of map[job.NodeID][]heardTask
+	mu    sync.Mutex
+	of    map[job.NodeID][]heardTask
+	work  map[job.NodeID][]meter.Reading // the newest of meter.Work
+	moves map[job.ID]uint64              // counts the reports of progress; see podapi.Lease
 }
 
 type heardTask struct {
@@ -30,10 +34,14 @@ func (p *progress) hear(st *scheduler.State, node job.NodeID, all []meter.Readin
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	old := p.of[node]
+	if p.of == nil {
+		p.of, p.work, p.moves = map[job.NodeID][]heardTask{}, map[job.NodeID][]meter.Reading{}, map[job.ID]uint64{}
+	}
+	news = p.hearWork(st, node, all)
 	var now []heardTask
 	for _, r := range all {
 		j := st.Jobs[r.Job]
-		if j == nil || j.Retired {
+		if j == nil || j.Retired || r.Stage == meter.Work {
 			continue
 		}
 		was := heardTask{began: j.Incarnation}
@@ -42,6 +50,7 @@ func (p *progress) hear(st *scheduler.State, node job.NodeID, all []meter.Readin
 		}
 		if r.Done/stride > was.Done/stride {
 			news = append(news, conduct.Advanced{Job: r.Job, Epoch: r.Epoch, Pod: r.Pod, Node: node})
+			p.moves[r.Job]++
 		}
 		now = append(now, heardTask{r, was.began})
 	}
@@ -50,13 +59,43 @@ func (p *progress) hear(st *scheduler.State, node job.NodeID, all []meter.Readin
 			now = append(now, t)
 		}
 	}
-	if p.of == nil {
-		p.of = map[job.NodeID][]heardTask{}
-	}
 	if p.of[node] = now; now == nil {
 		delete(p.of, node)
 	}
 	return news
+}
+
+// hearWork returns the news among the readings of meter.Work. The caller holds mu.
+func (p *progress) hearWork(st *scheduler.State, node job.NodeID, all []meter.Reading) (news []conduct.Event) {
+	var now []meter.Reading
+	for _, r := range all {
+		if j := st.Jobs[r.Job]; r.Stage != meter.Work || j == nil || j.Retired {
+			continue
+		}
+		if now = append(now, r); slices.Contains(p.work[node], r) {
+			continue
+		}
+		moved := !slices.ContainsFunc(p.work[node], func(o meter.Reading) bool { return o.Subject == r.Subject && o.ID == r.ID && o.Done == r.Done })
+		if moved {
+			p.moves[r.Job]++
+		}
+		news = append(news, conduct.Working{Job: r.Job, Pod: r.Pod, Node: node, Moved: moved, Awaited: r.Awaited})
+	}
+	if len(now) < len(p.work[node]) { // a pod has ended, and perhaps its job
+		maps.DeleteFunc(p.moves, func(id job.ID, _ uint64) bool { return st.Jobs[id] == nil })
+	}
+	p.work[node] = now
+	return news
+}
+
+// echo tells the pods of a grant of their job's progress.
+func (p *progress) echo(g nodeapi.LeaseGrant) nodeapi.LeaseGrant {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i, h := range g.Headers {
+		g.Headers[i].Progress = p.moves[h.Job]
+	}
+	return g
 }
 
 func sameWork(r meter.Reading) func(heardTask) bool {

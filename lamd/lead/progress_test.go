@@ -5,7 +5,9 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
 )
 
@@ -37,5 +39,28 @@ func TestProgress(t *testing.T) {
 	j.Retired = true
 	if hear(0, ""); len(p.of) > 0 {
 		t.Errorf("left: %v", p.of)
+	}
+}
+
+// Only a count that changes is progress, and the pods of its job hear of it.
+func TestWorkOfSupervisors(t *testing.T) {
+	j := &scheduler.Job{ID: 7}
+	st := &scheduler.State{Jobs: map[job.ID]*scheduler.Job{7: j}, Nodes: map[job.NodeID]scheduler.Node{"n1": {State: scheduler.Alive}}}
+	var p progress
+	for _, c := range []struct {
+		count         int64
+		awaited, news string
+		echo          uint64
+	}{
+		{5, "", "[{7 0 n1 true }]", 1},
+		{5, "", "[]", 1},
+		{5, "a disk", "[{7 0 n1 false a disk}]", 1},
+		{6, "", "[{7 0 n1 true }]", 2},
+	} {
+		news := p.hear(st, "n1", []meter.Reading{{Subject: meter.Subject{Job: 7}, Stage: meter.Work, Done: c.count, Awaited: c.awaited}})
+		g := p.echo(nodeapi.LeaseGrant{Headers: []nodeapi.PodHeader{{Header: podapi.Header{Job: 7}}}})
+		if fmt.Sprint(news) != c.news || g.Headers[0].Progress != c.echo || len(p.list(st, j)) > 0 {
+			t.Errorf("%+v: news %v, echo %d, listed %v", c, news, g.Headers[0].Progress, p.list(st, j))
+		}
 	}
 }

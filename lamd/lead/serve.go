@@ -119,7 +119,7 @@ func (l *Lead) lease(ctx context.Context, ask nodeapi.LeaseAsk) (nodeapi.LeaseGr
 		l.cfg.Answers(ref)
 	}
 	t.roll.hear(scheduler.NodeRef{Node: ask.Node, Boot: ask.Boot}, len(ask.Pods) > 0, time.Now())
-	return grant(l.cfg.Scheduler.State(), ask, t.number, ok, t.contacts.may), nil
+	return t.progress.echo(grant(l.cfg.Scheduler.State(), ask, t.number, ok, t.contacts.may)), nil
 }
 
 func rollCall(ask nodeapi.LeaseAsk) conduct.RollCall {

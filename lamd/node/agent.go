@@ -266,15 +266,12 @@ func (a *agent) passOn(ctx context.Context, grant nodeapi.LeaseGrant, sent int64
 	var calls sync.WaitGroup
 	for i, h := range headers {
 		if p, ok := a.pods.get(h.ID()); ok {
-			l := podapi.Lease{Header: h.Header, SentNS: sent}
+			l := podapi.Lease{Header: h.Header, SentNS: sent, Progress: h.Progress}
 			if i < len(grant.Headers) {
 				l.TTLMS = nodeapi.LeaseTTL.Milliseconds()
 				p.leased.Store(sent)
 			}
-			calls.Go(func() {
-				errs[i] = p.renew(ctx, l)
-				p.heard(errs[i])
-			})
+			calls.Go(func() { errs[i] = p.renewWithin(ctx, l) })
 		}
 	}
 	calls.Wait()
@@ -296,8 +293,8 @@ func (a *agent) listen(ctx context.Context, all []*localPod) {
 	calls.Wait()
 }
 
-// deafMax is how many renewals in a row a supervisor may leave unanswered, each for
-// nodeapi.LeaseTimeout at most. A supervisor that runs answers, even while its ranks are
+// deafMax is how many renewals in a row a supervisor may leave unanswered, not even
+// late. A supervisor that runs answers, even while its ranks are
 // stopped for lack of a lease. Renewals are counted instead of time, as there are none
 // while the machine sleeps.
 const deafMax = 24

@@ -17,7 +17,14 @@ import (
 )
 
 // Standby starts a pod on standby here unless there is one, and brings it forward.
-func (n *Node) Standby(ctx context.Context, r nodeapi.StandbyRequest) (out nodeapi.StandbyReply, err error) {
+func (n *Node) Standby(ctx context.Context, r nodeapi.StandbyRequest) (nodeapi.StandbyReply, error) {
+	if r.From == "" {
+		return n.advance(ctx, r)
+	}
+	return n.carrying.Do(ctx, r, n.advance)
+}
+
+func (n *Node) advance(ctx context.Context, r nodeapi.StandbyRequest) (out nodeapi.StandbyReply, err error) {
 	if r.Spec.Boot != n.cfg.Boot {
 		return out, tooLate("this is boot %d of %s, not %d", n.cfg.Boot, n.cfg.Node, r.Spec.Boot)
 	}

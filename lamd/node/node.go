@@ -57,6 +57,7 @@ type Node struct {
 	agent   *agent
 	log     zerolog.Logger
 
+	carrying  nodeapi.Joined[nodeapi.StandbyRequest, nodeapi.StandbyReply]
 	following keylock.Locks[struct{}] // held while a standby reads an image
 
 	found []claimed      // by Claim, for Run
@@ -70,6 +71,7 @@ func New(cfg Config) *Node {
 	n := &Node{cfg: cfg, log: log("node-api"), up: make(chan *localPod), over: make(chan struct{})}
 	n.archive = &archive{dir: filepath.Join(cfg.Dir, "ended")}
 	n.pods = newPods(filepath.Join(cfg.Dir, "pods"), cfg.Starter, cfg.Linker, log("pods"))
+	n.pods.board = cfg.Board
 	n.pods.unsettled, n.pods.boot = cmp.Or(cfg.Unsettled, n.pods.unsettled), cfg.Boot
 	n.pods.onUp = func(p *localPod) {
 		n.agent.renewSoon()

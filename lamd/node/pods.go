@@ -23,6 +23,7 @@ import (
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/internal/keylock"
@@ -30,7 +31,7 @@ import (
 	"github.com/lampause/lampause/lamd/nodeapi"
 )
 
-// Bounds of work on local pods.
+// Bounds of work on local pods. Those of a start count the time without progress.
 const (
 	startMax = nodeapi.PodUpMax + 2*nodeapi.PodGoneMax
 	pollPod  = 5 * time.Millisecond
@@ -60,6 +61,9 @@ type pods struct {
 
 	unsettled *Unsettled
 	boot      job.Boot // of the node, for that list
+
+	board    *meter.Board  // gets the progress of starts; may be nil
+	starting atomic.Uint64 // rises as supervisors start ranks
 
 	// busy is held, per pod, while it is started, met or ended: a repeated start must
 	// not build a second one, and an end must not be reported while one is being built.
@@ -173,7 +177,7 @@ func (m *pods) podDir(id job.PodID) string { return filepath.Join(m.dir, id.Stri
 // An older build of the same pod on this node is ended first; the same one
 // (same incarnation) is left as it is: starting is idempotent.
 func (m *pods) start(ctx context.Context, spec podapi.PodSpec) error {
-	ctx, cancel := context.WithTimeout(ctx, startMax)
+	ctx, cancel := progress.Following(ctx, startMax, m.starting.Load)
 	defer cancel()
 	id := idOf(spec)
 	unlock, err := m.busy.Lock(ctx, id)
@@ -266,7 +270,7 @@ func (m *pods) open(id job.PodID, dir string, spec podapi.PodSpec) *localPod {
 
 // bringUp forks the supervisor, waits for its answer, and gives it its link.
 func (m *pods) bringUp(ctx context.Context, p *localPod) error {
-	ctx, cancel := context.WithTimeout(ctx, nodeapi.PodUpMax)
+	ctx, cancel := progress.Following(ctx, nodeapi.PodUpMax, m.starting.Load)
 	defer cancel()
 	if err := m.starter.Start(ctx, p.dir); err != nil {
 		return err
@@ -298,6 +302,7 @@ func (m *pods) connect(ctx context.Context, p *localPod, link podapi.Link) error
 			return fmt.Errorf("attach link: %w", err)
 		}
 	}
+	defer m.followStart(ctx, p, st.Progress)()
 	if err := p.call(ctx, http.MethodPost, podapi.PathLink, link, nil); err != nil {
 		return err
 	}

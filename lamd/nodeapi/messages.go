@@ -158,6 +158,8 @@ type LeaseGrant struct {
 type PodHeader struct {
 	podapi.Header
 	Pod job.PodIndex `json:"pod"`
+
+	Progress uint64 `json:"progress,omitempty"` // as in podapi.Lease
 }
 
 // ID names the pod.

@@ -14,7 +14,9 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/lamd/pod/launch"
 	"github.com/lampause/lampause/lamd/pod/stdio"
 	"github.com/lampause/lampause/pmi"
@@ -159,11 +161,11 @@ func (s *supervisor) postLease(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.lease.Renew(time.Duration(l.SentNS), time.Duration(l.TTLMS)*time.Millisecond)
-	if all := s.board.Readings(); len(all) > 0 {
-		answerJSON(w, all)
-		return
-	}
-	w.WriteHeader(http.StatusNoContent)
+	s.phases.Heard(l.Progress)
+	const longest = 300                                           // the daemon reads only a short answer
+	count, awaited := int64(progress.Count()), s.phases.Awaited() //nolint:gosec // it rises a few times a second
+	work := meter.Reading{Stage: meter.Work, Done: count, Total: count, Awaited: awaited[:min(len(awaited), longest)]}
+	answerJSON(w, append(s.board.Readings(), work))
 }
 
 func (s *supervisor) postLink(w http.ResponseWriter, r *http.Request) {
@@ -293,7 +295,7 @@ func (s *supervisor) status() podapi.Status {
 	inMPI := s.mpi.Phases()
 	st := podapi.Status{
 		Version: podapi.Version, Pod: s.spec.Placement.Pod, Node: s.spec.Node,
-		Epoch: now.Seen, SupervisorPID: unix.Getpid(), StdinOffset: s.stdio.InputOffset(),
+		Epoch: now.Seen, SupervisorPID: unix.Getpid(), StdinOffset: s.stdio.InputOffset(), Progress: progress.Count(),
 	}
 	st.InitPID, st.Header = s.procs.InitPID(), s.currentHeader()
 	st.Term, st.Attempt = now.Term, now.Attempt.Number

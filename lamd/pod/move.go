@@ -16,12 +16,13 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/state/bulk"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/launch"
 )
 
-// surveyMax bounds a survey of running ranks.
+// surveyMax is how long a survey of running ranks may make no progress.
 const surveyMax = 10 * time.Second
 
 // postOutline tells a standby how the memory of the ranks has changed.
@@ -35,7 +36,7 @@ func (s *supervisor) postOutline(w http.ResponseWriter, r *http.Request) {
 	if q.Epoch != 0 {
 		o, err = s.engine.Outline(q.Epoch, bulk.Version(q.Base))
 	} else {
-		ctx, cancel := context.WithTimeout(r.Context(), surveyMax)
+		ctx, cancel := progress.WithTimeout(r.Context(), surveyMax)
 		defer cancel()
 		err = s.phases.Idle(ctx, func(ctx context.Context) (err error) {
 			o, err = s.survey(ctx, bulk.Version(q.Base))

@@ -9,6 +9,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/engine/trial"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/engine"
 	"github.com/lampause/lampause/lamd/pod/launch"
@@ -20,7 +21,7 @@ func (s *supervisor) postPreflight(w http.ResponseWriter, r *http.Request) {
 	if !decode(w, r, &h) || s.stale(w, h) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), podapi.PreflightMax)
+	ctx, cancel := progress.WithTimeout(r.Context(), podapi.PreflightMax)
 	defer cancel()
 	var found []string
 	busy := true

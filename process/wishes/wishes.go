@@ -5,13 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/progress"
 )
 
 // Env is the environment variable from which a program learns that it runs under lampause. It must
@@ -220,12 +223,24 @@ func (r *Refusal) err() error {
 const slice = 50 * time.Millisecond
 
 // until waits for a word to have a wanted value, and reports whether it has. The word no longer
-// matters once the process has ended; a stopped process is not waited for.
+// matters once the process has ended; a stopped process is not waited for. It is progress if the
+// process has fewer descriptors than ever in this wait: --fabric closes one for each of thousands of peers.
 func (p *page) until(ctx context.Context, at int, wanted func(uint32) bool) bool {
-	for {
+	const countEvery = 10 // slices
+	fewest := math.MaxInt
+	for i := 1; ; i++ {
 		n := p.mem.Load(at)
 		if wanted(n) || proc.Ended(p.pid) {
+			progress.Made()
 			return true
+		}
+		if i%countEvery == 0 {
+			if fds, err := procfs.FDs(p.pid); err == nil && len(fds) < fewest {
+				if fewest != math.MaxInt {
+					progress.Made()
+				}
+				fewest = len(fds)
+			}
 		}
 		if ctx.Err() != nil || proc.GroupStopped(p.pid) {
 			return false

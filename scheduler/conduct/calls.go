@@ -34,6 +34,11 @@ type call struct {
 	again   bool          // repeat also after a NotNow
 	always  bool          // repeat after every failure
 	patient time.Duration // repeat after every failure that comes before this
+	work    *follower     // moves until; nil for a request that takes no work
+	begun   time.Duration // of the first try
+	sent    time.Duration // of the newest
+	waited  time.Duration // in tries whose time ran out
+	refused time.Duration // no repetition after a NotNow later than this, as each may look like progress; 0 = none came
 }
 
 // slack is how long after its timeout an answer may still arrive.
@@ -57,6 +62,7 @@ func (l *Leader) begin(c *call) {
 	if c.limit > 0 && c.until == 0 {
 		c.until = l.now + c.limit
 	}
+	c.begun = l.now
 	l.send(c)
 	c.first = c.ref
 }
@@ -68,7 +74,7 @@ func (l *Leader) send(c *call) {
 		timeout = min(timeout, max(c.until-l.now, time.Millisecond))
 	}
 	delete(l.calls, c.ref)
-	c.ref, c.retryAt, c.late = l.lastRef, 0, l.now+timeout+slack
+	c.ref, c.retryAt, c.sent, c.late = l.lastRef, 0, l.now, l.now+timeout+slack
 	l.calls[c.ref] = c
 	heap.Push(&l.alarms, alarm{c.late, c.ref})
 	l.emit(c.make(c.ref, timeout))
@@ -84,16 +90,32 @@ func (l *Leader) complete(d Done) {
 		delete(l.calls, c.ref)
 		return
 	}
-	if f := d.Failure; f != nil && (f.Code == apierror.Unavailable || f.Code == apierror.NotNow && c.again || c.always || l.now < c.patient) {
-		at := l.now + l.cfg.Retry
-		if (c.until == 0 || at < c.until) && (c.tries == 0 || at < c.tries) && (c.gone == nil || !c.gone()) {
-			c.retryAt = at
-			heap.Push(&l.alarms, alarm{at, c.ref})
-			return
-		}
+	outlasted := d.Failure != nil && d.Failure.Code == apierror.Unavailable && c.outlasted(l.now)
+	if outlasted {
+		c.extend(l.now)
+	}
+	if d.Failure != nil && l.repeats(c, d.Failure.Code) {
+		c.retryAt = l.now + l.cfg.Retry
+		heap.Push(&l.alarms, alarm{c.retryAt, c.ref})
+		return
+	}
+	if outlasted && 2*c.waited > l.now-c.begun { // else the node was out of reach, and the last try had little time
+		d.Failure = &apierror.Error{Code: apierror.Unavailable, Text: c.work.stalled()}
 	}
 	delete(l.calls, c.ref)
 	c.done(d)
+}
+
+// repeats reports whether a request is tried again after a failure.
+func (l *Leader) repeats(c *call, code apierror.Code) bool {
+	at := l.now + l.cfg.Retry
+	if c.work != nil && code == apierror.NotNow {
+		if c.refused = cmp.Or(c.refused, c.until); at >= c.refused {
+			return false
+		}
+	}
+	wanted := code == apierror.Unavailable || code == apierror.NotNow && c.again || c.always || l.now < c.patient
+	return wanted && (c.until == 0 || at < c.until) && (c.tries == 0 || at < c.tries) && (c.gone == nil || !c.gone())
 }
 
 // dropGone fails the requests to nodes that were declared dead.
@@ -106,7 +128,7 @@ func (l *Leader) dropGone() {
 	}
 	for _, c := range byAge(gone) {
 		if !c.scope.over {
-			c.retryAt, c.until = 0, l.now
+			c.retryAt, c.until, c.work = 0, l.now, nil
 			l.complete(Done{Ref: c.ref, Failure: &apierror.Error{Code: apierror.Unavailable, Text: "the node was declared dead"}})
 		}
 	}

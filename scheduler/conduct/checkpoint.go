@@ -183,8 +183,9 @@ func stepName(op podapi.Op) string {
 	return string(op)
 }
 
-// captureRate is the least rate at which a pod captures memory, in bytes a second; 10 to 30 times that is usual.
-const captureRate = 1 << 30
+// kernelTime is how long single kernel calls may take that go through so much memory, such as a fork, an exit or a
+// read of smaps. They show no progress. The usual rate is 10 to 30 times this one.
+func kernelTime(bytes int64) time.Duration { return time.Duration(bytes>>30) * time.Second }
 
 func (c *conductor) freeze(r *checkpoint) {
 	r.frozen, r.froze = true, c.l.now
@@ -192,7 +193,7 @@ func (c *conductor) freeze(r *checkpoint) {
 	c.locked = false
 	var most int64 // all pods wait as long as the largest may take
 	c.step(r, podapi.OpFreeze, c.l.cfg.FreezeMax, nil, func(_ job.PodIndex, rep *podapi.PhaseReply) { most = max(most, rep.Bytes) }, func() {
-		limit := c.l.cfg.FreezeMax + time.Duration(most/captureRate)*time.Second
+		limit := c.l.cfg.FreezeMax + kernelTime(most)
 		keep := func(p job.PodIndex, q *podapi.PhaseRequest) {
 			q.Oldest, q.Leaves = c.oldest(r.epoch), slices.Contains(leaving, p)
 		}
@@ -248,9 +249,12 @@ func (c *conductor) resume(r *checkpoint) {
 // write stores the images; each is replicated as soon as it is written.
 func (c *conductor) write(r *checkpoint) {
 	r.wrote, r.left = c.l.now, len(c.j.Pods)
-	limit := c.l.cfg.WriteMax + job.ReadingMax(r.kept)
-	c.prefetch(r, limit)
-	c.step(r, podapi.OpWrite, limit, nil, func(p job.PodIndex, rep *podapi.PhaseReply) {
+	ph := phase{op: podapi.OpWrite, limit: c.l.cfg.WriteMax, silent: job.ReadingMax(r.kept)}
+	c.prefetch(r, ph.limit+ph.silent)
+	if c.unproven() { // another process restores the image on trial
+		ph.limit, ph.silent = ph.limit+ph.silent, 0
+	}
+	c.stepOf(r, c.pods(), ph, func(p job.PodIndex, rep *podapi.PhaseReply) {
 		if rep.Written == nil {
 			c.failCheckpoint(r, fmt.Sprintf("write: %s: the reply does not list what was written", c.podText(p)), false)
 			return

@@ -82,6 +82,7 @@ type conductor struct {
 	locked     bool // pods that leave held file locks at the last capture, and have not been restored since
 	broker     broker
 	silence    silence
+	headway    headway
 
 	promotion promotion
 	asks      map[job.PodIndex]bool // pods with programs that take part in their checkpoints
@@ -277,10 +278,11 @@ type phase struct {
 	scope   *scope
 	attempt uint64
 	epoch   job.Epoch
-	limit   time.Duration
-	again   bool // a NotNow is repeated
-	live    bool // see podapi.PhaseRequest
-	forever bool // limit is for one try only
+	limit   time.Duration // of the time without progress
+	silent  time.Duration // on top of it, for supervisors that report none
+	again   bool          // a NotNow is repeated
+	live    bool          // see podapi.PhaseRequest
+	forever bool          // limit is for one try only
 	fill    func(job.PodIndex, *podapi.PhaseRequest)
 }
 
@@ -291,17 +293,19 @@ func (c *conductor) call(p phase, pod job.PodIndex, done func(Done)) *call {
 
 // callAt is call for the build of a pod on a given node.
 func (c *conductor) callAt(p phase, pod job.PodIndex, node job.NodeID, done func(Done)) *call {
-	req := podapi.PhaseRequest{Header: c.header(p.attempt), Op: p.op, Live: p.live, Epoch: p.epoch, DeadlineMS: (p.limit + slack).Milliseconds()}
+	req := podapi.PhaseRequest{Header: c.header(p.attempt), Op: p.op, Live: p.live, Epoch: p.epoch, DeadlineMS: (p.limit + p.silent + slack).Milliseconds()}
 	if p.fill != nil {
 		p.fill(pod, &req)
 	}
-	limit := p.limit
-	if p.forever {
-		limit = 0
-	}
-	cl := c.l.request(p.scope, limit, p.limit, func(ref Ref, timeout time.Duration) Action {
+	mk := func(ref Ref, timeout time.Duration) Action {
 		return Call{Ref: ref, Job: c.id, Pod: pod, Node: node, Request: req, Timeout: timeout}
-	}, done)
+	}
+	var cl *call
+	if p.forever {
+		cl = c.l.request(p.scope, 0, p.limit, mk, done)
+	} else {
+		cl = c.l.follow(p.scope, c.headway.ofStep(diskWork{pod, node}, p.limit, p.silent), mk, done)
+	}
 	cl.again = p.again
 	return cl
 }
@@ -362,6 +366,9 @@ func (c *conductor) podText(p job.PodIndex) string {
 	ranks := c.j.Pods[p].Ranks
 	if len(ranks) == 1 {
 		return fmt.Sprintf("%s %d on %s", c.j.Spec.Member(), ranks[0], c.j.Pods[p].Node)
+	}
+	if n := len(ranks); n > 8 && slices.IsSorted(ranks) && int(ranks[n-1]-ranks[0]) == n-1 {
+		return fmt.Sprintf("ranks %d to %d on %s", ranks[0], ranks[n-1], c.j.Pods[p].Node)
 	}
 	return fmt.Sprintf("ranks %v on %s", ranks, c.j.Pods[p].Node)
 }

@@ -20,7 +20,7 @@ import (
 type Pair func(marks map[job.PodIndex]json.RawMessage) (map[job.PodIndex]json.RawMessage, error)
 
 // Config holds the time limits of the conductor, and what it calls. Zero fields
-// get the defaults named here.
+// get the defaults named here. The limits of starts, ops and copies count the time without progress.
 type Config struct {
 	Pair Pair // required
 
@@ -47,8 +47,8 @@ type Config struct {
 	StartMax   time.Duration // StartPod; default 30 s
 	PrepareMax time.Duration // OpPrepare; more than pods give their programs; default 15 s
 	FreezeMax  time.Duration // each op between freeze and resume, and more to capture much memory; default 5 s
-	WriteMax   time.Duration // OpWrite, and more for large images; default 10 min
-	CopyMax    time.Duration // Copy, likewise; default 10 min
+	WriteMax   time.Duration // OpWrite; default 10 min
+	CopyMax    time.Duration // Copy, and more for large images; default 10 min
 	CopyTries  time.Duration // after a node was unreachable this long, another one gets the copy; default 20 s
 	RestoreMax time.Duration // each op of a recovery, and more for large images and for locks; default 60 s
 	FilesMax   time.Duration // ... except OpFiles; default 30 min

@@ -17,7 +17,7 @@ type Ref uint64
 type Ticket uint64
 
 // Event is something that a Leader is told: Committed, Tick, Done, Suspect,
-// Cleared, Evidence, Former, Unsaved, PodReport, PodGone, RollCall, Advanced, Verb or Barrier.
+// Cleared, Evidence, Former, Unsaved, PodReport, PodGone, RollCall, Advanced, Working, Verb or Barrier.
 type Event interface{ event() }
 
 // Committed brings the replicated state after the newest applied entry. It is
@@ -126,6 +126,15 @@ type Advanced struct {
 	Node  job.NodeID
 }
 
+// Working is news of the work of a pod's supervisor on Node. Supervisors of earlier releases send none.
+type Working struct {
+	Job     job.ID
+	Pod     job.PodIndex
+	Node    job.NodeID
+	Moved   bool   // it has made progress
+	Awaited string // what it waits for, if it has made none for a while
+}
+
 // VerbKind is what a user asks of a job.
 type VerbKind string
 
@@ -172,5 +181,6 @@ func (PodReport) event() {}
 func (PodGone) event()   {}
 func (RollCall) event()  {}
 func (Advanced) event()  {}
+func (Working) event()   {}
 func (Verb) event()      {}
 func (Barrier) event()   {}

@@ -29,6 +29,7 @@ func (d *disks) since(w diskWork, begun time.Duration) time.Duration { return ma
 
 // advanced notes that a disk works, however slowly.
 func (c *conductor) advanced(ev Advanced) {
+	c.headway.copied(c.l.now, ev)
 	r := c.ckpt
 	if r == nil || r.epoch != ev.Epoch {
 		return

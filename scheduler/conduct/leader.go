@@ -86,6 +86,10 @@ func (l *Leader) Step(now time.Duration, ev Event) []Action {
 		if c := l.jobs[ev.Job]; c != nil {
 			c.advanced(ev)
 		}
+	case Working:
+		if c := l.jobs[ev.Job]; c != nil {
+			c.headway.working(l.now, ev)
+		}
 	case Verb:
 		l.verb(ev)
 	case Barrier:

@@ -194,6 +194,7 @@ func (c *conductor) sendLast(r *checkpoint) {
 			}
 			r.images[mv.Pod] = &imageCopies{pod: mv.Pod, written: *w, tried: []job.NodeID{from, mv.To.Node}}
 			cl := c.copyTo(r.scope, r.epoch, mv.Pod, []job.NodeID{from}, mv.To.Node, *w, false, func(d Done) { arrived(mv, d) })
+			cl.work = c.headway.ofCopy(diskWork{mv.Pod, mv.To.Node}, r.epoch, c.lastLimit(r))
 			cl.until, cl.tries = c.l.now+c.lastLimit(r), c.l.now+standbyTries
 		}).tries = c.l.now + standbyTries
 	}

@@ -46,9 +46,6 @@ type recovery struct {
 	notes    []job.Note // of the pods
 }
 
-// freeRate is the least rate at which a pod's memory and its copies are freed, in bytes of its image a second.
-const freeRate = 1 << 30
-
 // began reports whether this recovery needs the supervisor of p: that of a
 // survivor, or one that it started.
 func (r *recovery) began(p job.PodIndex) bool { return r != nil && (!r.r.IsLost(p) || r.building[p]) }
@@ -71,7 +68,7 @@ func (c *conductor) recover(adopted bool) {
 	if e := c.j.Find(r.r.Epoch); e != nil {
 		for _, im := range e.Images {
 			r.reading = max(r.reading, job.ReadingMax(im.Bytes))
-			r.freeing = max(r.freeing, time.Duration(im.Bytes/freeRate)*time.Second)
+			r.freeing = max(r.freeing, kernelTime(im.Bytes))
 		}
 	}
 	c.rec = r
@@ -147,7 +144,7 @@ func (c *conductor) recoveryPhase(op podapi.Op, fill func(job.PodIndex, *podapi.
 // returnPhase is recoveryPhase for an op that reads a whole image, or may have to.
 func (c *conductor) returnPhase(op podapi.Op, fill func(job.PodIndex, *podapi.PhaseRequest)) phase {
 	ph := c.recoveryPhase(op, fill)
-	ph.limit += c.rec.reading
+	ph.limit, ph.silent = ph.limit+c.rec.freeing, c.rec.reading
 	if op == podapi.OpRestore {
 		ph.limit += job.LocksOutlive
 	}

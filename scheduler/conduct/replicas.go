@@ -149,7 +149,7 @@ func (c *conductor) copyTo(s *scope, epoch job.Epoch, p job.PodIndex, from []job
 	from = slices.Clone(from)
 	digests := urgent && c.j.Recovery != nil && len(c.j.Recovery.Lost) == len(c.j.Pods)
 	place := scheduler.NodeRef{Node: to, Boot: c.l.st.Nodes[to].Boot}
-	cl := c.l.request(s, limit, limit, func(ref Ref, timeout time.Duration) Action {
+	cl := c.l.follow(s, c.headway.ofCopy(diskWork{p, to}, epoch, limit), func(ref Ref, timeout time.Duration) Action {
 		return Copy{Ref: ref, Job: c.id, Epoch: epoch, Pod: p, From: from, To: to, Written: w, UID: c.j.Spec.UID, GID: c.j.Spec.GID, Groups: c.j.Spec.Groups, Urgent: urgent, Digests: digests, Timeout: timeout}
 	}, done)
 	cl.gone = func() bool { return !c.l.st.IsAlive(place) }

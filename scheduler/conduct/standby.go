@@ -45,6 +45,9 @@ func (c *conductor) standby(s *scope, to scheduler.NodeRef, limit time.Duration,
 		a.Ref, a.Timeout = ref, timeout
 		return a
 	}, done)
+	if a.From != "" { // a spare that reads an image reports nothing
+		cl.work = c.headway.ofStep(diskWork{a.Pod, a.From}, limit, 0)
+	}
 	cl.tries, cl.gone = c.l.now+standbyTries, func() bool { return !c.l.st.IsAlive(to) }
 	return cl
 }

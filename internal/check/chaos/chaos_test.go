@@ -46,6 +46,20 @@ func TestPlans(t *testing.T) {
 	}
 }
 
+// Wide rounds have full nodes, and leave the plans of other seeds as they were.
+func TestWidePlans(t *testing.T) {
+	programs := map[string]bool{}
+	for seed := range uint64(50) {
+		p := New(Wide + seed)
+		if programs[p.Program] = true; p.Pods != 2 || p.PerPod != 32 || p.Nodes() < 2*p.Replicas-1 || New(seed).PerPod > 2 {
+			t.Errorf("%v\n%v", p, New(seed))
+		}
+	}
+	if len(programs) != 2 {
+		t.Errorf("programs: %v", programs)
+	}
+}
+
 func TestJudge(t *testing.T) {
 	first, leader := Target{Host, 0}, Target{Leader, 0}
 	of := func(faults ...Fault) Blow { return Blow{Faults: faults} }

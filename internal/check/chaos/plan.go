@@ -123,6 +123,10 @@ func Programs() []string {
 	return []string{"pairs", "window", "writers", "lines", "pairs.openmpi", "writers.openmpi", "store.py", "habits"}
 }
 
+// Wide is added to a seed for a round with full nodes: two, with 32 ranks each that talk to all others and mostly
+// sleep. The seeds below it have one or two ranks a node.
+const Wide = 2_000_000_000
+
 // New returns the plan of a seed. A change here gives old seeds other plans.
 func New(seed uint64) Plan {
 	r := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // it has to repeat
@@ -132,6 +136,8 @@ func New(seed uint64) Plan {
 		Backing: one(r, "auto", "auto", "copy", "fork", "disk"), Interval: between(r, 300, 1500), Privileged: r.IntN(3) == 0,
 	}
 	switch {
+	case seed >= Wide:
+		p.Program, p.Pods, p.PerPod, p.Interval = one(r, "crowd", "crowd.openmpi"), 2, 32, 4*p.Interval
 	case p.Program == "habits":
 		p.Pods = 3
 	case p.Pods == 1 || p.Program == "window":

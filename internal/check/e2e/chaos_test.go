@@ -64,15 +64,24 @@ func TestChaos(t *testing.T) {
 	}
 }
 
+// wideEvery is after how many rounds one with full nodes follows.
+const wideEvery = 8
+
 // seeds yields those that the flags ask for.
 func seeds(t *testing.T) iter.Seq[uint64] {
 	if *chaosFor == 0 && *chaosSeed == 0 {
 		fixed := []uint64{4, 368076} // short ones, with nine kinds of faults
+		if !tier.Sampled() {
+			fixed = append(fixed, chaos.Wide+1)
+		}
 		return slices.Values(tier.Sample(t, 1, fixed, func(seed uint64) string { return fmt.Sprint(seed) }))
 	}
 	return func(yield func(uint64) bool) {
 		end := time.Now().Add(*chaosFor)
 		for seed := cmp.Or(*chaosSeed, 1+rand.Uint64N(1e9)); yield(seed) && time.Now().Before(end); {
+			if seed%wideEvery == 0 && seed < chaos.Wide && (!yield(chaos.Wide+seed) || time.Now().After(end)) {
+				return
+			}
 			seed++
 		}
 	}
@@ -103,7 +112,7 @@ func (r *round) play(interrupt context.Context, t *testing.T, u user) {
 	r.mountDisks()
 	t.Cleanup(r.keepLogs)
 	slow, quick := r.programs()
-	r.bootAgain(p.Pods, p.Spares, "--network", p.Network, "--slots", "2")
+	r.bootAgain(p.Pods, p.Spares, "--network", p.Network, "--slots", fmt.Sprint(max(2, p.PerPod)))
 	want := r.undisturbedResult(quick)
 	r.others.cluster = boot(t, u, 1, 2)
 	r.id++
@@ -177,14 +186,14 @@ func (r *round) protectedAnew(over func() bool) func() bool {
 // mostly waits, and one with the same result that does not wait.
 func (r *round) programs() (slow, quick []string) {
 	name, open := strings.CutSuffix(r.Plan.Program, ".openmpi")
-	source := map[string]string{"writers": "testdata/writers.c", "pairs": "../../../examples/pairs.c"}[name]
+	source := map[string]string{"writers": "testdata/writers.c", "crowd": "testdata/crowd.c", "pairs": "../../../examples/pairs.c"}[name]
 	exe := []string{r.Plan.Program}
 	switch _, missing := os.Stat(filepath.Join(r.bins, r.Plan.Program)); {
 	case open:
 		r.need(openMPI("mpicc"))
 		r.buildOpenMPI(source)
 		exe = append([]string{"--mca", "mpi_yield_when_idle", "1"}, exe...)
-	case name == "writers" && missing != nil:
+	case (name == "writers" || name == "crowd") && missing != nil:
 		if err := progtest.BuildMPI(r.t.Context(), ".", filepath.Join(r.bins, name), "-O1", source); err != nil {
 			r.t.Fatal(err)
 		}
@@ -205,6 +214,7 @@ func (r *round) programs() (slow, quick []string) {
 			"pairs":    fmt.Sprint("-n 200 -k 5 -m 300000 -u ", us),
 			"window":   fmt.Sprint("-n 200 -k 5 -u ", us),
 			"writers":  fmt.Sprint("200 ", us),
+			"crowd":    fmt.Sprint("10 ", 20*us),
 			"lines":    fmt.Sprint("20000 ", us/100, " 500"),
 			"store.py": fmt.Sprint("200 ", float64(us)/1e6),
 		}[name]))

@@ -92,7 +92,7 @@ func TestNoInit(t *testing.T) {
 // compiled expressions, embedded files, interface checks, values set by the
 // linker, or tables that no code of the package writes to.
 func TestNoMutableGlobals(t *testing.T) {
-	ex := except(map[string]string{})
+	ex := except(map[string]string{"internal/progress.process": "kernel calls have no context that could carry it"})
 	defer ex.check(t)
 	byPkg := map[string][]*file{}
 	for _, f := range source(t) {

@@ -85,6 +85,7 @@ func layers() []struct {
 		{"internal/remote", []string{"internal/kernel/procfs", "internal/usertext"}, "ssh between the hosts of a job"},
 		{"internal/xsave", nil, "a leaf"},
 		{"internal/wait", nil, "a leaf"},
+		{"internal/progress", nil, "a leaf"},
 		{"internal/meter", []string{"job"}, "counts bytes"},
 		{"internal/finddir", nil, "a leaf"},
 		{"internal/filever", nil, "a leaf"},
@@ -199,7 +200,10 @@ func outOfLayer(from, to string) string {
 	if to == "internal/wait" && !underAny(from, []string{"job", "internal/kernel"}) {
 		return "" // an extension of the standard library
 	}
-	if to == "internal/meter" && !underAny(from, []string{"job", "internal/kernel", "internal/wait"}) {
+	if to == "internal/progress" && !underAny(from, []string{"job", "internal/wait"}) {
+		return "" // wherever work is done or waited for
+	}
+	if to == "internal/meter" && !underAny(from, []string{"job", "internal/kernel", "internal/wait", "internal/progress"}) {
 		return "" // wherever bytes are moved
 	}
 	placed := underAny(from, tops())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/journal/witness"
 )
 
@@ -60,7 +61,7 @@ func (d *Driver) refilter(ctx context.Context, pod Frozen, filters map[int][]byt
 		return false, nil
 	}
 	pids := pod.inner()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), refilterLimit)
+	ctx, cancel := progress.WithTimeout(context.WithoutCancel(ctx), refilterLimit)
 	defer cancel()
 	able := func(f *proc.Frozen) error {
 		if filters[pids[f]] == nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/state/fdkind"
 )
 
@@ -128,6 +129,7 @@ func (c contents) extents() (all []kernel.Range, err error) {
 func (c contents) read(addr uint64, dst []byte) error {
 	offset := int64(addr - c.addr)
 	n, err := c.ReadAt(dst[:min(int64(len(dst)), c.size-offset)], offset)
+	progress.Made()
 	if clear(dst[n:]); errors.Is(err, io.EOF) {
 		return nil
 	}

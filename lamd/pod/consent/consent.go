@@ -20,6 +20,7 @@ import (
 
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/process/wishes"
 )
 
@@ -31,7 +32,7 @@ const Name = "lampause"
 type Config struct {
 	// Processes maps the processes of the ranks, by their number in /proc, to their owner: "rank 3".
 	Processes func() map[int]string
-	// Patience is the timeout for all callbacks and critical sections of a checkpoint together;
+	// Patience is how long the callbacks and critical sections of a checkpoint may make no progress;
 	// default wishes.Patience.
 	Patience time.Duration
 
@@ -147,7 +148,7 @@ func (p *Programs) Prepare(ctx context.Context) error {
 			ready.reached = append(ready.reached, pid)
 		}
 	}
-	waiting, cancel := context.WithTimeout(ctx, p.cfg.Patience)
+	waiting, cancel := progress.WithTimeout(ctx, p.cfg.Patience)
 	defer cancel()
 	var err error
 	if ready.Programs, err = wishes.Find(waiting, slices.Collect(maps.Keys(ready.whose))); err != nil {

@@ -253,6 +253,16 @@ func TestOddCallbacks(t *testing.T) {
 	}
 }
 
+// A callback may take longer than the patience while it closes connections, as that of --fabric does.
+func TestCallbackThatClosesConnections(t *testing.T) {
+	b := with(t, 3*time.Second, before, "close")
+	b.say("register")
+	if err := b.Prepare(t.Context()); err != nil {
+		t.Error(err)
+	}
+	b.Continue()
+}
+
 // TestInterrupted: an order that is not wanted any more ends at once, and nobody is blamed.
 func TestInterrupted(t *testing.T) {
 	b := with(t, time.Hour)

@@ -16,11 +16,11 @@ import (
 type loading struct {
 	epoch  job.Epoch
 	cancel context.CancelFunc
-	until  atomic.Pointer[time.Time] // deadline of the op that waits for the load; nil until one does
-	orders chan order                // capacity 1: Restore was called
-	done   chan struct{}             // closed at the end, after built and err are set
-	built  *rebuilding               // nil unless the ranks of an empty pod were built
-	err    error                     // the result of a Restore that need not be retried
+	until  atomic.Pointer[context.Context] // of the op that waits for the load; nil until one does
+	orders chan order                      // capacity 1: Restore was called
+	done   chan struct{}                   // closed at the end, after built and err are set
+	built  *rebuilding                     // nil unless the ranks of an empty pod were built
+	err    error                           // the result of a Restore that need not be retried
 }
 
 // callMax is how long one call in a rank may take while no op waits for a load.
@@ -34,8 +34,8 @@ type loadContext struct {
 
 // Deadline implements context.Context.
 func (c loadContext) Deadline() (time.Time, bool) {
-	if at := c.l.until.Load(); at != nil {
-		return *at, true
+	if op := c.l.until.Load(); op != nil {
+		return (*op).Deadline()
 	}
 	return time.Now().Add(callMax), true
 }
@@ -96,8 +96,8 @@ func (l *loading) wait(ctx context.Context) {
 	if l == nil {
 		return
 	}
-	if at, ok := ctx.Deadline(); ok {
-		l.until.Store(&at)
+	if _, ok := ctx.Deadline(); ok {
+		l.until.Store(&ctx)
 	}
 	defer l.cancel()
 	defer context.AfterFunc(ctx, l.cancel)()

@@ -8,8 +8,8 @@ import (
 
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/scratchdir"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
 )
@@ -37,7 +37,7 @@ type Files struct {
 // Expected errors: context.DeadlineExceeded. A file server that is slow for a moment must not
 // cost a job its witness for good. statefile.ErrNewer: the job has journals, and needs them.
 func (p *Processes) watchFiles(ctx context.Context) error {
-	ctx, cancel := wait.WithTimeout(ctx, launchTimeout)
+	ctx, cancel := progress.WithTimeout(ctx, launchTimeout)
 	defer cancel()
 	f := p.cfg.Files
 	var watched []string

@@ -17,8 +17,8 @@ import (
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/host/limits"
 	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/remote"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process/wishes"
 )
@@ -97,7 +97,7 @@ func New(cfg Config) *Processes {
 	return p
 }
 
-// launchTimeout bounds the start of the ranks.
+// launchTimeout is how long the start of the ranks may make no progress.
 const launchTimeout = 15 * time.Second
 
 // Launch calls prepare, starts pod-init and then the ranks, and calls started for
@@ -176,7 +176,7 @@ func (p *Processes) launch(ctx context.Context, prepare func() error, started fu
 func (p *Processes) StartRanks(ctx context.Context, started func(job.Rank)) error {
 	p.starting.Lock()
 	defer p.starting.Unlock()
-	ctx, cancel := wait.WithTimeout(ctx, launchTimeout)
+	ctx, cancel := progress.WithTimeout(ctx, launchTimeout)
 	defer cancel()
 	if err := p.placeLibraries(ctx); err != nil {
 		return err
@@ -198,6 +198,7 @@ func (p *Processes) StartRanks(ctx context.Context, started func(job.Rank)) erro
 		if err != nil {
 			return &StartError{rank: r, err: err}
 		}
+		progress.Made()
 	}
 	if err := p.Holds.admit(ctx); err != nil {
 		return err

@@ -51,7 +51,7 @@ func (l *Library) watchForeign(ctx context.Context) error {
 	runtime.LockOSThread() // its time is measured
 	defer runtime.UnlockOSThread()
 	told := map[job.Rank]job.Incarnation{}
-	look := mpiLook{flags: map[string]initFlag{}, sys: kernel.New(nil)}
+	look := mpiLook{flags: map[string]initFlag{}, sys: kernel.Polling()}
 	least := lookAfter
 	if p := l.cfg.Pod; p.Crowded && p.Placement.Pod >= eagerPods {
 		least = crowdedLook

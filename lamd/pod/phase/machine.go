@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
@@ -38,6 +40,8 @@ type Machine struct {
 	turn  chan struct{} // holds the one token needed to run an op or change the stage
 	yield chan struct{} // an op that waits for the turn sends here; only Idle listens
 
+	heard atomic.Uint64 // the newest podapi.Lease.Progress
+
 	mu      sync.Mutex // guards below
 	state   State
 	running *running // the op under way
@@ -52,6 +56,8 @@ type running struct {
 	done   chan struct{} // closed at the end, after reply and err are set
 	reply  podapi.PhaseReply
 	err    error
+
+	awaited atomic.Pointer[string] // nil while it makes progress
 }
 
 // Config is what a Machine needs. All fields are required.
@@ -191,6 +197,7 @@ func (p *Machine) begin(ctx context.Context, q podapi.PhaseRequest, last *runnin
 		if v.rename {
 			p.work.Renamed(q.Header)
 		}
+		go run.observe(opCtx) // ends with the op
 		reply, err = p.perform(opCtx, q)
 	}
 	p.mu.Lock()
@@ -219,13 +226,16 @@ func (p *Machine) claim(ctx context.Context) bool {
 func (p *Machine) perform(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	if q.DeadlineMS > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = wait.WithTimeout(ctx, time.Duration(q.DeadlineMS)*time.Millisecond)
+		ctx, cancel = progress.Following(ctx, time.Duration(q.DeadlineMS)*time.Millisecond, func() uint64 { return progress.Count() + p.heard.Load() })
 		defer cancel()
 	}
-	start := p.now()
+	start, count := p.now(), progress.Count()
 	reply, err := p.work.Do(ctx, q)
 	p.mu.Lock()
 	p.state = p.state.finish(q.Op, reply, err == nil)
+	if err == nil && progress.Count() != count {
+		p.state = p.state.progressed(p.now())
+	}
 	p.mu.Unlock()
 	ev := p.log.Debug()
 	if err != nil {
@@ -237,6 +247,41 @@ func (p *Machine) perform(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 		return reply, nil
 	}
 	return reply, failure(err)
+}
+
+// observe finds out what an op waits for while it makes no progress.
+func (r *running) observe(ctx context.Context) {
+	count := progress.Count()
+	for range wait.Ticks(ctx, time.Second) {
+		if now := progress.Count(); now != count {
+			count = now
+			r.awaited.Store(nil)
+		} else {
+			r.awaited.Store(new(progress.Awaited()))
+		}
+	}
+}
+
+// Awaited returns what the op under way waits for, "" if it makes progress or that is not known.
+func (p *Machine) Awaited() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.running != nil {
+		if what := p.running.awaited.Load(); what != nil {
+			return *what
+		}
+	}
+	return ""
+}
+
+// Heard takes podapi.Lease.Progress. While any pod of the job makes progress, this one waits for it.
+func (p *Machine) Heard(count uint64) {
+	if count == 0 || p.heard.Swap(count) == count {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.state = p.state.progressed(p.now())
 }
 
 // unanswered is the error of a request that ended before its op finished or began.

@@ -35,6 +35,7 @@ type State struct {
 	Switch   attempt   // of the newest suspend or continue; an older one is stale
 	Live     bool      // the current attempt is part of a move
 	Deadline time.Duration
+	Patience time.Duration                   // from any progress to the deadline
 	Replies  map[podapi.Op]podapi.PhaseReply // of the current attempt
 }
 
@@ -141,7 +142,13 @@ func (p State) begin(q podapi.PhaseRequest, now time.Duration) State {
 		p.Attempt, p.Replies = r, nil
 	}
 	p.Epoch, p.Live = q.Epoch, q.Live
-	p.Deadline = now + time.Duration(q.DeadlineMS)*time.Millisecond
+	p.Patience = time.Duration(q.DeadlineMS) * time.Millisecond
+	return p.progressed(now)
+}
+
+// progressed starts the time to the deadline again.
+func (p State) progressed(now time.Duration) State {
+	p.Deadline = now + p.Patience
 	return p
 }
 

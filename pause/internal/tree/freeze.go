@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -12,22 +13,23 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/state/container"
 	"github.com/lampause/lampause/job"
 )
 
-// StopLimit is how long all ranks may stay frozen because one process does not stop: it waits for the
-// child of a vfork(2), or an execve(2) reads a slow disk.
+// StopLimit is how long all ranks may stay frozen without progress, because one process does not stop: it
+// waits for the child of a vfork(2), or an execve(2) reads a slow disk.
 const StopLimit = 2 * time.Second
 
 // Freeze stops all ranks with their descendants and orphans. On an error all of them run on. gone lists ranks that
-// have ended; they are not an error. If it takes longer than limit (0: no limit), it fails with a
+// have ended; they are not an error. If it makes no progress for limit (0: no limit), it fails with a
 // refusal that can be retried.
 func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank, err error) {
 	lost := make([]bool, len(g.ranks))
 	within, cancel := ctx, context.CancelFunc(func() {})
 	if limit > 0 {
-		within, cancel = context.WithTimeout(ctx, limit)
+		within, cancel = progress.WithTimeout(ctx, limit)
 	}
 	defer cancel()
 	eg, ectx := errgroup.WithContext(within)
@@ -69,7 +71,7 @@ func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank
 
 // FreezeEach freezes the ranks, and leaves them frozen whatever fails.
 func (g *Tree) FreezeEach(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, StopLimit)
+	ctx, cancel := progress.WithTimeout(ctx, StopLimit)
 	defer cancel()
 	var eg errgroup.Group
 	for _, r := range g.ranks {
@@ -95,38 +97,47 @@ func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) e
 		}
 		p.Frozen = f
 	}
-	return eachChild(func() ([]int, error) { return procfs.Children(pid) }, func(kid int) error {
-		if proc.Ended(kid) {
-			p.hasZombies = true
-			return nil
+	var mu sync.Mutex // guards p
+	err := eachChild(func() ([]int, error) { return procfs.Children(pid) }, func(kid int) (err error) {
+		ended := proc.Ended(kid)
+		server := !ended && container.IsServer(kid)
+		if !ended && !server {
+			err = g.freezeTree(ctx, rank, kid, pid)
 		}
-		if container.IsServer(kid) {
+		mu.Lock()
+		defer mu.Unlock()
+		if server {
 			p.servers = append(p.servers, container.Process{PID: kid, Parent: pid})
-			return nil
 		}
-		p.Kin = true
-		err := g.freezeTree(ctx, rank, kid, pid)
-		if errors.Is(err, kernel.ErrGone) {
+		p.Kin = p.Kin || !ended && !server
+		if ended || errors.Is(err, kernel.ErrGone) {
 			p.hasZombies, err = true, nil
 		}
 		return err
 	})
+	slices.SortFunc(p.servers, func(a, b container.Process) int { return a.PID - b.PID })
+	return err
 }
 
-// eachChild calls freeze once for each child, until list shows no new one: init and subreapers adopt processes for
-// as long as any of their descendants runs.
+// eachChild calls freeze once for each child, for all at the same time, until list shows no new one: init and
+// subreapers adopt processes for as long as any of their descendants runs.
 func eachChild(list func() ([]int, error), freeze func(pid int) error) error {
 	seen := map[int]bool{}
 	for {
 		kids, err := list()
-		if kids = slices.DeleteFunc(kids, func(kid int) bool { return seen[kid] }); err != nil || len(kids) == 0 {
+		if err != nil {
 			return err
 		}
+		before := len(seen)
+		var eg errgroup.Group
 		for _, kid := range kids {
-			seen[kid] = true
-			if err := freeze(kid); err != nil {
-				return err
+			if !seen[kid] {
+				seen[kid] = true
+				eg.Go(func() error { return freeze(kid) })
 			}
+		}
+		if err := eg.Wait(); err != nil || len(seen) == before {
+			return err
 		}
 	}
 }

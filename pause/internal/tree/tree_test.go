@@ -7,12 +7,15 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 )
 
@@ -103,4 +106,46 @@ func TestRetryNeedsAllObstaclesTransient(t *testing.T) {
 	if !errors.As(obs.Err(), &no) || no.Retry || no.Error() != "pause: refused: rank 1 pid 7: a device (and 1 more)" {
 		t.Errorf("with a permanent one: %+v", no)
 	}
+}
+
+// Neither child is seized before the other one is about to be.
+func TestChildrenAreFrozenAtTheSameTime(t *testing.T) {
+	var parent, waiting atomic.Int32
+	both := make(chan struct{})
+	g, pid := shell(t, kernel.New(func(op string, pid int) unix.Errno {
+		if op != "ptrace seize" || pid == int(parent.Load()) {
+			return 0
+		}
+		if waiting.Add(1) == 2 {
+			close(both)
+		}
+		select {
+		case <-both:
+			return 0
+		case <-time.After(time.Minute):
+			return unix.EIO
+		}
+	}))
+	parent.Store(int32(pid))
+	_, err := g.Freeze(t.Context(), 0)
+	must(t, err)
+	if len(g.List()) != 3 {
+		t.Errorf("frozen: %v", g.PIDs())
+	}
+	must(t, g.Thaw(t.Context()))
+}
+
+// A freeze that makes progress may take longer than its limit.
+func TestSlowFreeze(t *testing.T) {
+	g, pid := shell(t, kernel.New(func(op string, _ int) unix.Errno {
+		for i := 0; op == "ptrace seize" && i < 60; i++ { // as if other processes were stopped meanwhile
+			progress.Made()
+			time.Sleep(10 * time.Millisecond)
+		}
+		return 0
+	}))
+	if _, err := g.Freeze(t.Context(), 500*time.Millisecond); err != nil || !traced(t, pid) {
+		t.Fatal(err)
+	}
+	must(t, g.Thaw(t.Context()))
 }

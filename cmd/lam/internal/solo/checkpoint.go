@@ -14,13 +14,14 @@ import (
 	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 )
 
-// opLimit bounds the stall of a checkpoint, and a rollback.
+// opLimit is how long the stall of a checkpoint, a rollback or a restart may make no progress.
 const opLimit = 60 * time.Second
 
 // Checkpoint is the request for a checkpoint and also its report, which `lam proc checkpoint -o json`
@@ -208,7 +209,7 @@ func (c *Checkpoint) end(ctx context.Context, pod *pause.Pod) error {
 // Capture carries out the stall, up to the point where the processes go on, or are
 // held until the image is written. On an error they go on as before.
 func Capture(ctx context.Context, pod *pause.Pod, c *Checkpoint, extra Outsiders) error {
-	stall, cancel := wait.WithTimeout(ctx, opLimit)
+	stall, cancel := progress.WithTimeout(ctx, opLimit)
 	defer cancel()
 	begin := time.Now()
 	if err := freezeAll(stall, pod, c.PID, extra, c.Epoch, c.Kill || c.Stop); err != nil {
@@ -293,7 +294,7 @@ func Check(ctx context.Context, pid int, extra Outsiders) (_ *Obstacles, err err
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, pod.Close()) }()
-	ctx, cancel := wait.WithTimeout(ctx, opLimit)
+	ctx, cancel := progress.WithTimeout(ctx, opLimit)
 	defer cancel()
 	r, err := pod.Preflight(ctx)
 	var refusal *pause.Refusal

@@ -18,8 +18,8 @@ import (
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/scratchdir"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
@@ -31,7 +31,7 @@ import (
 //
 // Expected errors: statefile.ErrNewer; pid1.ErrGone; ctx's.
 func watch(ctx context.Context, n *sandbox.Sandbox, files journal.Config, scope *scratchdir.Scope, watched ...string) (d *undo.Driver, none, err error) {
-	ctx, cancel := wait.WithTimeout(ctx, filesLimit)
+	ctx, cancel := progress.WithTimeout(ctx, filesLimit)
 	defer cancel()
 	d = &undo.Driver{Files: files, Witness: n.Files}
 	open := undo.WithScratch(n.Files, scope)

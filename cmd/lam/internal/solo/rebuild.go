@@ -12,8 +12,8 @@ import (
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/stream"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 )
@@ -36,7 +36,7 @@ func (n *seeding) Start(ctx context.Context, s pid1.Spec, files ...*os.File) (pi
 
 // reset prepares another attempt, whose processes get the same pids. The seeds are the last to end.
 func (n *seeding) reset(ctx context.Context) error {
-	ctx, cancel := wait.WithTimeout(ctx, opLimit)
+	ctx, cancel := progress.WithTimeout(ctx, opLimit)
 	defer cancel()
 	for _, pid := range n.seeds {
 		if _, err := n.Wait(ctx, pid); err != nil {
@@ -101,8 +101,7 @@ func rebuildWith(ctx context.Context, n *sandbox.Sandbox, img *image.Reader, way
 
 // limit bounds one attempt.
 func (b *rebuilder) limit(ctx context.Context) (context.Context, context.CancelFunc) {
-	written := b.img.Written()
-	return wait.WithTimeout(ctx, opLimit+job.ReadingMax(written.Size())+b.cfg.AwaitLocks+stream.PortLimit)
+	return progress.WithTimeout(ctx, opLimit+b.cfg.AwaitLocks+stream.PortLimit)
 }
 
 func (b *rebuilder) connect(ctx context.Context, r *Rebuilt) error {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/restart"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/wishes"
@@ -122,7 +122,7 @@ func (r *Rebuilt) PIDs() map[int]int { return r.Processes.PIDs() }
 // Release resumes connections and processes, and returns when the callbacks have run. notes lists their
 // failures, for the user.
 func (r *Rebuilt) Release(ctx context.Context) (notes []string, err error) {
-	limit, cancel := wait.WithTimeout(ctx, opLimit)
+	limit, cancel := progress.WithTimeout(ctx, opLimit)
 	defer cancel()
 	part, err := tellRestored(limit, slices.Collect(maps.Values(r.PIDs())), wishes.Restarted)
 	if err != nil {

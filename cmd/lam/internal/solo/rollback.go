@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/wishes"
@@ -57,7 +58,6 @@ func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra
 	}
 	defer func() { err = errors.Join(err, way.Close()) }()
 	way.aim(state, job.ConflictLeave, false)
-	written := img.Written()
 	ctx, task := meter.Begin(ctx, meter.Load, img.MemoryBytes())
 	defer task.End(&err)
 	pod, err := podOf(ctx, pid, img, way, extra)
@@ -72,7 +72,7 @@ func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra
 	if way.Plays() {
 		limit = filesLimit
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit+job.ReadingMax(written.Size()))
+	ctx, cancel := progress.WithTimeout(ctx, limit)
 	defer cancel()
 	begin := time.Now()
 	if _, err := pod.Stop(ctx); err != nil {
@@ -117,7 +117,7 @@ func release(ctx context.Context, pod *pause.Pod, pid int) (*participants, error
 	return part, nil
 }
 
-// filesLimit bounds the start of the witness, and a rollback that copies the contents of files.
+// filesLimit is opLimit for the start of the witness, and for a rollback that copies the contents of files.
 const filesLimit = 10 * opLimit
 
 // podOf returns the pod of process pid, ready to go back to an image, which the pod then owns.

@@ -1,13 +1,18 @@
-// A program whose callback fails or hangs at one event: agree EVENT fail|hang.
+// A program whose callback fails or hangs at one event: agree EVENT fail|hang. With "close" it
+// takes four seconds to close descriptors, and succeeds.
 #include "../../../../include/lampause.h"
 #include <stdio.h>
 
-static int odd, hangs;
+static int odd, hangs, fds[40], open_fds;
 
 static int heard(int event, void *arg) {
   (void)arg;
   printf("%d\n", event), fflush(stdout);
   if (event != odd) return 0;
+  if (open_fds) {
+    while (open_fds) close(fds[--open_fds]), usleep(100000);
+    return 0;
+  }
   while (hangs) usleep(1000);
   return 7;
 }
@@ -15,6 +20,7 @@ static int heard(int event, void *arg) {
 int main(int argc, char **argv) {
   char line[16];
   if (argc == 3) odd = atoi(argv[1]), hangs = *argv[2] == 'h';
+  while (argc == 3 && *argv[2] == 'c' && open_fds < 40) fds[open_fds++] = dup(0);
   setvbuf(stdin, NULL, _IONBF, 0);
   while (fgets(line, sizeof line, stdin)) {
     int err = 0;

@@ -1,0 +1,54 @@
+package proc
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/progress"
+)
+
+// lookEvery is how often a long wait for a stop looks for progress.
+const lookEvery = 100 * time.Millisecond
+
+// awaitStop is WaitStop with a deadline that follows progress: the time that is left now starts again whenever
+// this process gets work done, or the thread is busy with a long system call or waits for a processor.
+//
+// Expected errors: those of WaitStop. ErrTimeout comes with the state of the thread.
+func awaitStop(sys *kernel.Sys, pid, tid int, deadline time.Time) (unix.WaitStatus, error) {
+	allowed := time.Until(deadline)
+	ws, err := sys.WaitStop(tid, time.Now().Add(min(allowed, lookEvery)))
+	if !errors.Is(err, kernel.ErrTimeout) {
+		return ws, err
+	}
+	defer progress.Await(func() string { return progress.Thread(pid, tid) })()
+	count, inKernel := progress.Count(), kernelWork(tid)
+	for left := allowed - lookEvery; left > 0; { // counted in slices, so a suspension of the job takes nothing
+		if ws, err = sys.WaitStop(tid, time.Now().Add(min(left, lookEvery))); !errors.Is(err, kernel.ErrTimeout) {
+			return ws, err
+		}
+		if inKernel() {
+			progress.Made()
+		}
+		left -= lookEvery
+		if now := progress.Count(); now != count {
+			count, left = now, allowed
+		}
+	}
+	return 0, fmt.Errorf("waiting for %s: %w", progress.Thread(pid, tid), kernel.ErrTimeout)
+}
+
+// kernelWork returns a function that reports whether a thread is runnable, and has executed no code of its own
+// since the last call.
+func kernelWork(tid int) func() bool {
+	last, _ := procfs.ReadThreadStat(tid) //nolint:errcheck // it has ended, which the wait reports
+	return func() bool {
+		before := last
+		last, _ = procfs.ReadThreadStat(tid) //nolint:errcheck // as above
+		return before != nil && last != nil && last.State == 'R' && last.UserTicks == before.UserTicks
+	}
+}

@@ -1,0 +1,58 @@
+package phase
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lampause/lampause/internal/check/faketime"
+	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/progress"
+)
+
+func TestOpLastsWhileItMakesProgress(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		p, w := newTestPhases(t, false)
+		w.block = podapi.OpFreeze
+		q := request(podapi.OpFreeze, 1, 1)
+		q.DeadlineMS = 6000
+		ended := make(chan error, 1)
+		go func() {
+			_, err := p.Handle(t.Context(), q)
+			ended <- err
+		}()
+		for range 60 {
+			progress.Made()
+			time.Sleep(time.Second)
+		}
+		defer progress.Await(func() string { return "process 7" })()
+		if time.Sleep(3 * time.Second); len(ended) > 0 || p.Awaited() != "process 7" {
+			t.Fatalf("%d ended, waiting for %q", len(ended), p.Awaited())
+		}
+		if err := <-ended; err == nil || !strings.Contains(err.Error(), "no progress for 6s, waiting for process 7") {
+			t.Error(err)
+		}
+	})
+}
+
+func TestFrozenPodWaitsWhileOthersWork(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		p, w := newTestPhases(t, false)
+		go func() { _ = p.Watch(t.Context()) }()
+		wantCode(t, p, carried, request(podapi.OpFreeze, 1, 1))
+		renew := func(count uint64) {
+			time.Sleep(200 * time.Millisecond)
+			p.Heard(count)
+		}
+		for i := range uint64(100) {
+			renew(i + 1)
+		}
+		wantSaid(t, w, "freeze 1")
+		for range 6 { // leases alone do not keep it frozen
+			renew(100)
+		}
+		synctest.Wait()
+		wantSaid(t, w, "give up 1")
+	})
+}
