@@ -40,6 +40,9 @@ $(OUT)/cases $(OUT)/traffic: $(OUT)/%: test/%.c test/test.c test/world.c $(PROTO
 $(OUT)/provider-address $(OUT)/provider-thread: $(OUT)/provider-%: test/provider.c test/test.c $(LIBRARY) $(COMMON)
 	$(CC) $(FLAGS) $(CHECKED) -fsanitize=$*,undefined -Wno-tsan -o $@ $(filter %.c,$^) -ldl
 
+$(OUT)/libibverbs.so.1: test/verbs.c $(COMMON)
+	$(CC) $(FLAGS) -g1 -Og -fPIC -shared -o $@ $<
+
 $(OUT)/fuzz: test/fuzz.c test/test.c test/world.c $(PROTOCOL) $(COMMON)
 	clang $(FLAGS) $(CHECKED) -fsanitize=fuzzer,address,undefined -o $@ $(filter %.c,$^)
 

@@ -23,11 +23,12 @@ static void refuse(const char *name, const char *wanted) {
   wrong = true;
 }
 
-// take_number reads digits, and moves `text` behind them. It returns -1 for none, or too many.
+// take_number reads a decimal or, after 0x, hexadecimal number, and moves `text` behind it. It returns -1 for
+// none, or one above the limit.
 static long take_number(const char **text, long limit) {
   if (**text < '0' || **text > '9') return -1;
   char *end = NULL;
-  const long value = strtol(*text, &end, 10);
+  const long value = strtol(*text, &end, strncasecmp(*text, "0x", 2) == 0 ? 16 : 10);
   *text = end;
   return value <= limit ? value : -1;
 }
@@ -57,6 +58,31 @@ static void load_device(void) {
   if (!valid || *text) refuse("LAM_FABRIC_DEVICE", "NAME, NAME:PORT or NAME:PORT:GID-INDEX, such as mlx5_0:1");
 }
 
+// path_number reads a variable, or else the one by which sites tell UCX the same. It returns -1 for "auto".
+static int path_number(const char *own, const char *of_ucx, long limit, const char *wanted) {
+  const char *name = own && *variable(own) ? own : of_ucx;
+  const char *text = variable(name);
+  if (!*text || strcasecmp(text, "auto") == 0) return -1;
+  const long value = take_number(&text, limit);
+  if (value >= 0 && !*text) return (int)value;
+  refuse(name, wanted);
+  return -1;
+}
+
+static void load_path(void) {
+  static const char keys[] = "auto or a partition key from 0x1 to 0x7fff, or 0x8001 to 0xffff";
+  const int key = path_number("LAM_FABRIC_PKEY", "UCX_IB_PKEY", UINT16_MAX, keys);
+  loaded.partition = key < 0 ? -1 : key & ~FULL_MEMBER;
+  if (loaded.partition == 0) refuse(*variable("LAM_FABRIC_PKEY") ? "LAM_FABRIC_PKEY" : "UCX_IB_PKEY", keys);
+  loaded.service_level = path_number("LAM_FABRIC_SL", "UCX_IB_SL", 15, "auto or a service level from 0 to 15");
+  loaded.traffic_class = path_number("LAM_FABRIC_TRAFFIC_CLASS", "UCX_IB_TRAFFIC_CLASS", UINT8_MAX,
+                                     "auto or a traffic class from 0 to 255");
+  loaded.roce_gid = path_number(NULL, "UCX_IB_GID_INDEX", UINT8_MAX, "auto or an index from 0 to 255");
+  const char *ports = variable("UCX_NET_DEVICES");
+  if (!strchr(ports, ':')) ports = variable("LAM_FABRIC_UCX");  // its value before a pod gave UCX its own link
+  (void)snprintf(loaded.site_ports, sizeof loaded.site_ports, "%s", ports);
+}
+
 static uint32_t first_address(void) {
   uint32_t ip = htonl(INADDR_LOOPBACK);
   struct ifaddrs *all = NULL;
@@ -80,6 +106,7 @@ static void load(void) {
   loaded.buffer_limit = number("LAM_FABRIC_BUFFER_MB", DEFAULT_BUFFER_MB, LARGEST_NUMBER) * MEGABYTE;
   loaded.close_every = number("LAM_FABRIC_CLOSE_MS", 0, LARGEST_NUMBER) * MILLISECOND;
   load_device();
+  if (loaded.rdma) load_path();
 
   const char *address = variable("LAM_FABRIC_ADDRESS");
   if (!*address) {

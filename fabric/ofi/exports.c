@@ -17,6 +17,12 @@ int fi_fabric(struct fi_fabric_attr *attr, struct fid_fabric **fabric, void *con
   return fabric_open(attr, fabric, context);
 }
 
+// Headers before libfabric 2.0 lack it.
+int fi_fabric2(struct fi_info *info, struct fid_fabric **fabric, uint64_t flags, void *context);
+int fi_fabric2(struct fi_info *info, struct fid_fabric **fabric, uint64_t flags, void *context) {
+  return flags ? -FI_EBADFLAGS : fabric_open(info->fabric_attr, fabric, context);
+}
+
 uint32_t fi_version(void) { return FI_VERSION(FI_MAJOR_VERSION, FI_MINOR_VERSION); }
 const char *fi_strerror(int errnum) { return error_text(errnum); }
 
@@ -70,3 +76,4 @@ INFO_VERSION("@@", 3);
 INFO_VERSION("@", 7);
 INFO_VERSION("@", 8);
 INFO_VERSION("@", 9);
+INFO_VERSION("@", 10);

@@ -9,8 +9,6 @@
 #include "wire/verbs_device.h"
 
 enum {
-  SENDS_PER_PAIR = 32,
-  INLINE_SIZE = 128,
   POLL_BATCH = 32,
   SPARE_RETIRED = 256,  // closed queue pairs that are kept, beyond twice the most that were open
   RESERVED_SENDS = 32,  // slots for pairs that have none: a few stopped receivers must not take all
@@ -31,7 +29,7 @@ struct pair {
   struct list *polled;
   struct list unread;  // slots
   uint64_t token, other_token;
-  uint32_t inline_size, sending;
+  uint32_t sending;
   bool connected, ready, retired;
   const char *failure;
 };
@@ -64,7 +62,7 @@ static ssize_t pair_write(struct wire *wire, const struct iovec *parts, size_t c
   struct ibv_sge bytes = {(uintptr_t)packet, (uint32_t)(sizeof packet->token + size), device->pinned->lkey};
   struct ibv_send_wr request = {
       .wr_id = index, .sg_list = &bytes, .num_sge = 1, .opcode = IBV_WR_SEND, .send_flags = IBV_SEND_SIGNALED};
-  if (bytes.length <= pair->inline_size) request.send_flags |= IBV_SEND_INLINE;
+  if (bytes.length <= device->inline_size) request.send_flags |= IBV_SEND_INLINE;
   if (!device_send(pair->queue, &request)) {
     pair->failure = "the device refuses to send";
     device->failed = true;  // it may hold the request nevertheless
@@ -113,25 +111,13 @@ static void pair_close(struct wire *wire) {
 }
 
 static struct pair *pair_new(struct device *device) {
-  struct ibv_qp_init_attr wanted = {
-      .send_cq = device->completions,
-      .recv_cq = device->completions,
-      .srq = device->receives,
-      .cap = {.max_send_wr = SENDS_PER_PAIR, .max_send_sge = 1, .max_inline_data = INLINE_SIZE},
-      .qp_type = IBV_QPT_RC,
-  };
-  struct ibv_qp *queue = ibv()->create_qp(device->domain, &wanted);
-  if (!queue) {  // devices do not tell their limit
-    wanted.cap.max_inline_data = 0;
-    queue = ibv()->create_qp(device->domain, &wanted);
-  }
+  struct ibv_qp *queue = device_new_queue(device);
   if (!queue) return NULL;
   struct pair *pair = allocate(sizeof *pair, 0);
   pair->number = queue->qp_num;
   pair->wire = (struct wire){.kind = WIRE_VERBS, .write = pair_write, .read = pair_read, .close = pair_close};
   pair->queue = queue;
   pair->token = random_number();
-  pair->inline_size = wanted.cap.max_inline_data;
   list_init(&pair->unread);
   map_add(&verbs.pairs, pair);
   if (++verbs.open > verbs.most_open) verbs.most_open = verbs.open;
@@ -144,22 +130,23 @@ struct wire *verbs_create(struct list *polled, struct verbs_address *own, const 
   *problem = device->problem;
   if (!port->context && (*device->problem || !device_open(device))) return NULL;
   struct pair *pair = pair_new(device);
-  *problem = "the device gives no further queue pair (raise ulimit -l)";
+  *problem = "the device gives no further queue pair (raise ulimit -l, or use fewer ranks per node)";
   if (!pair) return NULL;
   pair->polled = polled;
   *own = (struct verbs_address){.token = pair->token,
                                 .queue_pair = pair->queue->qp_num,
-                                .lid = port->attributes.lid,
+                                .lid = port_is_roce(port) ? 0 : port->attributes.lid,
                                 .mtu = (uint16_t)port->attributes.active_mtu};
   memcpy(own->gid, port->gid.raw, sizeof own->gid);
   return &pair->wire;
 }
 
 static struct ibv_ah_attr path_to(const struct port *port, const struct verbs_address *other) {
-  struct ibv_ah_attr path = {.dlid = other->lid, .port_num = port->number};
-  if (port->attributes.link_layer == IBV_LINK_LAYER_ETHERNET || port->attributes.flags & IBV_QPF_GRH_REQUIRED) {
+  struct ibv_ah_attr path = {.dlid = other->lid, .sl = port->service_level, .port_num = port->number};
+  if (port_is_roce(port) || port->attributes.flags & IBV_QPF_GRH_REQUIRED) {
     path.is_global = 1;
-    path.grh = (struct ibv_global_route){.sgid_index = port->gid_index, .hop_limit = HOP_LIMIT};
+    path.grh = (struct ibv_global_route){
+        .sgid_index = port->gid_index, .hop_limit = HOP_LIMIT, .traffic_class = port->traffic_class};
     memcpy(path.grh.dgid.raw, other->gid, sizeof other->gid);
   }
   return path;
@@ -178,6 +165,7 @@ static int connect_pair(const struct pair *pair, const struct verbs_address *oth
   };
   const struct port *port = &verbs.device.port;
   struct ibv_qp_attr attributes = {
+      .pkey_index = port->key_index,
       .port_num = port->number,
       .ah_attr = path_to(port, other),
       .path_mtu = (enum ibv_mtu)smaller(port->attributes.active_mtu, other->mtu),
@@ -211,8 +199,18 @@ static struct host *host_of(const struct verbs_address *address) {
   return host;
 }
 
+// mismatch returns why the ports cannot reach each other, if their addresses show that. In another subnet the
+// LID would be that of a stranger.
+static const char *mismatch(const struct port *port, const struct verbs_address *other) {
+  if (port_is_roce(port) != (other->lid == 0)) return "one port is InfiniBand, the other RoCE";
+  if (port_is_roce(port) || memcmp(port->gid.raw, other->gid, sizeof port->gid.global.subnet_prefix) == 0) return NULL;
+  return "the ports are in different InfiniBand subnets";
+}
+
 bool verbs_connect(struct wire *wire, const struct verbs_address *other, bool ready) {
   struct pair *pair = pair_of(wire);
+  pair->failure = mismatch(&verbs.device.port, other);
+  if (pair->failure) return false;
   struct host *host = host_of(other);
   const int error = host->timeouts < TIMEOUTS_PER_HOST ? connect_pair(pair, other) : ETIMEDOUT;
   host->timeouts = error == ETIMEDOUT ? host->timeouts + 1 : 0;
@@ -292,4 +290,4 @@ void verbs_forked(void) {
   memset(&verbs, 0, sizeof verbs);
 }
 
-const struct port *verbs_port(void) { return &verbs.device.port; }
+const struct device *verbs_device(void) { return &verbs.device; }

@@ -3,12 +3,12 @@
 
 #include "protocol/wire.h"
 
-// What the other side needs to connect.
+// What the other side needs to connect. It is part of the greeting, so its layout is fixed.
 struct verbs_address {
   uint64_t token;
   uint8_t gid[16];
   uint32_t queue_pair;
-  uint16_t lid;
+  uint16_t lid;  // 0 for RoCE
   uint16_t mtu;
 };
 
@@ -34,5 +34,4 @@ void verbs_close(void);
 // verbs_forked closes the descriptors in the child of a fork, and leaves the parent's queues alone.
 void verbs_forked(void);
 
-// verbs_port returns the port of the open device.
-const struct port *verbs_port(void);
+const struct device *verbs_device(void);

@@ -8,7 +8,7 @@
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 
-enum { POOL_SIZE = SLOTS * sizeof(struct packet) };
+enum { POOL_SIZE = SLOTS * sizeof(struct packet), INLINE_SIZE = 128 };
 
 // Soft-RoCE's library announces queued requests with write(2), which needs the very credentials object
 // that opened the device. The threads of a restarted rank have one each, so they use the command's ioctl.
@@ -56,6 +56,23 @@ void device_take_events(struct device *device) {
   }
 }
 
+static struct ibv_qp *create_queue(const struct device *device) {
+  struct ibv_qp_init_attr wanted = {
+      .send_cq = device->completions,
+      .recv_cq = device->completions,
+      .srq = device->receives,
+      .cap = {.max_send_wr = SENDS_PER_PAIR, .max_send_sge = 1, .max_inline_data = device->inline_size},
+      .qp_type = IBV_QPT_RC,
+  };
+  return ibv()->create_qp(device->domain, &wanted);
+}
+
+struct ibv_qp *device_new_queue(struct device *device) {
+  struct ibv_qp *queue = device->first_queue;
+  device->first_queue = NULL;
+  return queue ? queue : create_queue(device);
+}
+
 // set_up returns NULL, or the step that failed with errno.
 static const char *set_up(struct device *device) {
   if (fcntl(device->port.context->async_fd, F_SETFL, O_NONBLOCK) != 0) return "read its events";
@@ -74,32 +91,49 @@ static const char *set_up(struct device *device) {
   device->pinned = ibv()->reg_mr(device->domain, pool, POOL_SIZE, IBV_ACCESS_LOCAL_WRITE);
   if (!device->pinned) return "pin 3 MB (raise ulimit -l)";
 
+  device->inline_size = INLINE_SIZE;
+  device->first_queue = create_queue(device);
+  if (!device->first_queue) {  // devices do not tell their limit
+    device->inline_size = 0;
+    device->first_queue = create_queue(device);
+  }
+  if (!device->first_queue) return "make a queue pair";
+
   list_init(&device->free_sends);
   for (int i = 0; i < RECEIVE_SLOTS; i++) device_receive(device, &device->slots[i]);
   for (int i = RECEIVE_SLOTS; i < SLOTS; i++) list_add(&device->free_sends, &device->slots[i].node);
   return device->failed ? "post receives" : NULL;
 }
 
-bool device_open(struct device *device) {
-  char text[sizeof device->problem];
-  const char *problem = port_open(&device->port);
-  if (!problem) {
-    const char *step = set_up(device);
-    if (!step) return true;
-    (void)snprintf(text, sizeof text, "%s: cannot %s: %m", device->port.context->device->name, step);
-    problem = text;
-    device_close(device);
-  }
-  (void)snprintf(device->problem, sizeof device->problem, "%s", problem);
-  return false;
-}
-
-void device_close(struct device *device) {
+// take_down undoes set_up.
+static void take_down(struct device *device) {
+  if (device->first_queue) ibv()->destroy_qp(device->first_queue);
   if (device->receives) ibv()->destroy_srq(device->receives);
   if (device->completions) ibv()->destroy_cq(device->completions);
   if (device->pinned) ibv()->dereg_mr(device->pinned);
   if (device->domain) ibv()->dealloc_pd(device->domain);
-  if (device->port.context) ibv()->close_device(device->port.context);
   if (device->packets) munmap(device->packets, POOL_SIZE);
   memset(device, 0, sizeof *device);
+}
+
+bool device_open(struct device *device) {
+  static struct ports ports;  // too large for the stacks of some threads
+  char problem[sizeof device->problem] = "";
+  ports_open(&ports);
+  for (size_t i = 0; i < ports.count; i++) {
+    device->port = ports.all[i];
+    const char *step = set_up(device);
+    if (!step) break;
+    if (i == 0) (void)snprintf(problem, sizeof problem, "%s: cannot %s: %m", device->port.context->device->name, step);
+    take_down(device);
+  }
+  ports_close(&ports, device->port.context);
+  (void)snprintf(device->problem, sizeof device->problem, "%s", ports.count > 0 ? problem : ports.problem);
+  return device->port.context != NULL;
+}
+
+void device_close(struct device *device) {
+  struct ibv_context *context = device->port.context;
+  take_down(device);
+  if (context) ibv()->close_device(context);
 }

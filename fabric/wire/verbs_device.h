@@ -6,6 +6,7 @@
 #include "wire/verbs_port.h"
 
 enum { PACKET_SIZE = 8 * KILOBYTE, RECEIVE_SLOTS = 256, SEND_SLOTS = 128, SLOTS = RECEIVE_SLOTS + SEND_SLOTS };
+enum { SENDS_PER_PAIR = 32 };
 
 // What one work request carries.
 struct packet {
@@ -28,11 +29,17 @@ struct device {
   struct packet *packets;
   struct slot slots[SLOTS];  // those for receiving come first
   struct list free_sends;
+  struct ibv_qp *first_queue;  // shows that the port can be used; NULL once it is taken
+  uint32_t inline_size;
   bool failed;        // it has to be closed
-  char problem[160];  // why it could not be opened
+  char problem[160];  // why the best port could not be used
 };
 
+// device_open takes the best port that can be used.
 bool device_open(struct device *device);
+
+// device_new_queue returns a queue pair, or NULL.
+struct ibv_qp *device_new_queue(struct device *device);
 
 // device_close unpins and unmaps everything. No queue pair may be left.
 void device_close(struct device *device);

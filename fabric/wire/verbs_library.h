@@ -12,6 +12,7 @@
   X(query_device);         \
   X(query_port);           \
   X(query_gid);            \
+  X(query_pkey);           \
   X(alloc_pd);             \
   X(dealloc_pd);           \
   X(reg_mr);               \

@@ -93,6 +93,7 @@ func TestProvider(t *testing.T) {
 					t.Errorf("%s:\n%swant %s", env, out, want)
 				}
 			}
+			testVerbsWire(t, program)
 			for _, wrong := range []string{
 				"LAM_FABRIC=ib", "LAM_FABRIC_SHM=2", "LAM_FABRIC_BUFFER_MB=1G", "LAM_FABRIC_CLOSE_MS=-1",
 				"LAM_FABRIC_DEVICE=mlx5_0:", "LAM_FABRIC_DEVICE=mlx5_0:1:256", "LAM_FABRIC_DEVICE=" + strings.Repeat("x", 64),
