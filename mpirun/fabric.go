@@ -1,6 +1,7 @@
 package mpirun
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -38,6 +39,18 @@ func withFabricSettings(p program, environ []string) program {
 	settings := slices.DeleteFunc(slices.Clone(environ), func(kv string) bool { return !strings.HasPrefix(kv, "LAM_FABRIC_") })
 	p.exports = append(settings, p.exports...)
 	return p
+}
+
+// checkFabricSettings refuses wrong settings of the provider.
+//
+// Expected errors: *apierror.Error with job.ExitConfig.
+func checkFabricSettings(ctx context.Context, spec *job.Spec) error {
+	for _, p := range spec.Programs() {
+		if err := rankenv.CheckFabricSettings(ctx, spec.Fabric, p.Env); err != nil {
+			return fail(job.ExitConfig, "%w", err)
+		}
+	}
+	return nil
 }
 
 // keepPreloaded adds the provider where a launcher's command line sets LD_PRELOAD for the ranks.

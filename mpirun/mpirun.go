@@ -152,6 +152,9 @@ func (p Process) submit(ctx context.Context, o options, spec job.Spec) int {
 	if p.Begun != nil { // lam srun has set the spares aside, less those that earlier programs used up
 		spec.Spares = 0
 	}
+	if err := checkFabricSettings(ctx, &spec); err != nil {
+		return p.complain(err)
+	}
 	stay, err := p.cover(o, &spec)
 	if err == nil && p.Submitting != nil {
 		err = p.Submitting(&spec)

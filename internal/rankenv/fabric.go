@@ -1,9 +1,15 @@
 package rankenv
 
 import (
+	"context"
+	"errors"
 	"maps"
+	"os/exec"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/lampause/lampause/internal/host/companion"
 )
 
 // These names are the same in every pod, wherever lampause is installed.
@@ -53,6 +59,41 @@ func (v vars) selectFabric(t Target) {
 	// Below that of pt2pt: in Open MPI 4 osc rdma hangs over btl ofi.
 	v.setDefault("OMPI_MCA_osc_rdma_priority", "5")
 	v[wireVariable], v[FabricVariable], v["LD_PRELOAD"] = t.Fabric, FabricSocket, PreloadFabric(v["LD_PRELOAD"])
+}
+
+// keepSitePorts tells the provider which RDMA ports the site has chosen for UCX, before UCX gets the pod's link.
+func (v vars) keepSitePorts(t Target) {
+	if ports := v["UCX_NET_DEVICES"]; t.Fabric != "" && strings.Contains(ports, ":") {
+		v["LAM_FABRIC_UCX"] = ports
+	}
+}
+
+// FabricSettings returns the entries of env by which users and sites configure the provider.
+func FabricSettings(env []string) []string {
+	return slices.DeleteFunc(slices.Clone(env), func(entry string) bool {
+		key, _, _ := strings.Cut(entry, "=")
+		return !matches(key, "LAM_FABRIC_*", "UCX_IB_*", "UCX_NET_DEVICES") || matches(key, "LAM_FABRIC_ADDRESS", FabricVariable)
+	})
+}
+
+// CheckFabricSettings has the provider's own code read the settings in env, for a value of Target.Fabric. Where that
+// cannot run, the ranks report a wrong value.
+//
+// Expected errors: one for users, with a line for each wrong variable.
+func CheckFabricSettings(ctx context.Context, wire string, env []string) error {
+	const wrongSetting = 3 // exit code
+	program, err := companion.Find(companion.FabricCheck)
+	if wire == "" || err != nil {
+		return nil //nolint:nilerr // the nodes may have it
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, program, "--settings")
+	cmd.Env = append(FabricSettings(env), wireVariable+"="+wire)
+	if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() == wrongSetting {
+		return errors.New(strings.ReplaceAll(strings.TrimSpace(string(out)), "lampause fabric: ", ""))
+	}
+	return nil
 }
 
 // PreloadFabric adds the library to a value of LD_PRELOAD. It comes last, as sanitizers have to be first.

@@ -45,6 +45,7 @@ func Make(env []string, t Target) []string {
 	v := parse(env)
 	if t.Pod {
 		v.dropOuterLauncher()
+		v.keepSitePorts(t)
 		v.renameInterfaces()
 		maps.Copy(v, job.FixedEnv())
 	} else {
@@ -77,6 +78,7 @@ func ForTask(env map[string]string, pod bool) {
 func (v vars) selectAgain(t Target) {
 	if t.Pod {
 		t.Fabric = v.fabric()
+		v.keepSitePorts(t)
 		v.renameInterfaces()
 		maps.Copy(v, job.FixedEnv())
 	}

@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"context"
 	"errors"
+	"os"
 
 	"github.com/spf13/pflag"
 
+	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
 )
 
@@ -13,6 +16,17 @@ type fabric string
 
 func (w *fabric) addTo(f *pflag.FlagSet) {
 	f.Var(w, "lam-fabric", "on several nodes, what carries MPI's messages, as for mpirun --fabric; on one they stay in shared memory (default off)")
+}
+
+// checkSettings refuses wrong variables of the provider before the job has waited in the queue.
+func (w *fabric) checkSettings(ctx context.Context) error {
+	if *w == "off" {
+		return nil
+	}
+	if err := rankenv.CheckFabricSettings(ctx, string(*w), os.Environ()); err != nil {
+		return WithExit(job.ExitConfig, err)
+	}
+	return nil
 }
 
 // Set implements pflag.Value.

@@ -57,6 +57,9 @@ func newSbatch(a *App) *cobra.Command {
 			if err := a.parseScriptFlags(cmd, &o, own, c.Own); err != nil {
 				return err
 			}
+			if err := o.fabric.checkSettings(cmd.Context()); err != nil {
+				return err
+			}
 			if o.spares > 0 { // otherwise Slurm ends the job with its first node
 				c.Options = append([]string{"--no-kill"}, c.Options...)
 			}
