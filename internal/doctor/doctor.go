@@ -59,6 +59,8 @@ type Config struct {
 	// kind the machine is to be one of many hosts: what users build programs with may be
 	// elsewhere, and is not looked for.
 	Network string
+
+	FabricSettings []string // variables for the check of RDMA, besides those of this process
 }
 
 // Run makes all checks. It takes a second or two.

@@ -6,12 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"regexp"
+	"runtime"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/cpus"
 	"github.com/lampause/lampause/internal/host/companion"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
 )
 
@@ -23,7 +29,10 @@ const (
 	cureFabric = "--fabric rdma would fall back to TCP. " + cureShared + ". For RoCE, the drivers of MLNX_OFED and DOCA may refuse " +
 		"other network namespaces, unlike the kernel's own. LAM_FABRIC_DEVICE chooses the adapter"
 
-	noDevice  = 2 // exit code of companion.FabricCheck; also without libibverbs
+	// Exit codes of companion.FabricCheck.
+	noDevice     = 2 // also without libibverbs
+	wrongSetting = 3
+
 	fabricMax = 15 * time.Second
 	// lowMemlock is the kernel's default since 5.16, in bytes.
 	lowMemlock = 8 << 20
@@ -50,9 +59,14 @@ func tryFabric(ctx context.Context, program string, adapter bool, memlock uint64
 	defer cancel()
 	out, err := exec.CommandContext(ctx, program).CombinedOutput()
 	r := Result{Check: checkFabric, Status: Warn, Detail: cmp.Or(strings.Join(strings.Fields(string(out)), " "), fmt.Sprint(err))}
+	if err == nil {
+		r.Detail += largestJob(r.Detail, cores())
+	}
 	limit := fmt.Sprintf("ranks may lock %d kB (ulimit -l); root: set memlock to unlimited in limits.conf, and LimitMEMLOCK=infinity for slurmd", memlock>>10)
 	var exit *exec.ExitError
 	switch absent := errors.As(err, &exit) && exit.ExitCode() == noDevice; {
+	case exit != nil && exit.ExitCode() == wrongSetting:
+		r.Cure = "for --fabric rdma, correct or unset this variable"
 	case absent && adapter:
 		r.Cure = cureVerbs
 	case absent, err == nil && memlock >= lowMemlock:
@@ -65,4 +79,35 @@ func tryFabric(ctx context.Context, program string, adapter bool, memlock uint64
 		r.Cure = cureFabric + ". Also, " + limit
 	}
 	return r
+}
+
+// queuePairs finds the limit of the adapter in the description of a port.
+var queuePairs = regexp.MustCompile(`(\d+) queue pairs\)`)
+
+// largestJob says how many nodes an adapter allows. Each rank may need a queue pair for each rank of the other nodes.
+func largestJob(port string, ranks int) string {
+	m := queuePairs.FindStringSubmatch(port)
+	if m == nil {
+		return ""
+	}
+	pairs, _ := strconv.Atoi(m[1]) // the digits of a C int
+	if pairs < ranks*ranks {
+		return fmt.Sprintf("; too few for two nodes of %d ranks that all talk to each other", ranks)
+	}
+	return fmt.Sprintf("; enough for %d nodes of %d ranks that all talk to each other", pairs/(ranks*ranks)+1, ranks)
+}
+
+// cores counts those of the whole machine, as lam doctor often runs in a step with one.
+func cores() int {
+	online, _ := cpus.Parse(readText(cpus.System + "/cpu/online")) // none after an error
+	all, err := cpus.Read(cpus.System, online)
+	if err != nil || len(all) == 0 {
+		return runtime.NumCPU()
+	}
+	return len(all.Parts(job.Core))
+}
+
+// HasFabric reports whether the results of Run show a working RDMA port.
+func HasFabric(all []Result) bool {
+	return slices.ContainsFunc(all, func(r Result) bool { return r.Check == checkFabric && strings.Contains(r.Detail, "carry data") })
 }

@@ -23,6 +23,7 @@ func TestFabric(t *testing.T) {
 		{noDevice, true, lowMemlock, "libibverbs"},
 		{1, true, unix.RLIM_INFINITY, "MLNX_OFED"},
 		{1, true, lowMemlock, "ulimit -l"},
+		{wrongSetting, true, lowMemlock, "this variable"},
 	} {
 		program := filepath.Join(t.TempDir(), "check")
 		if err := os.WriteFile(program, fmt.Appendf(nil, "#!/bin/sh\necho its line; exit %d\n", c.exit), 0o700); err != nil {
@@ -31,6 +32,14 @@ func TestFabric(t *testing.T) {
 		r := tryFabric(t.Context(), program, c.adapter, c.memlock)
 		if r.Detail != "its line" || r.Status == Missing || (r.Status == OK) != (c.cure == "") || !strings.Contains(r.Cure, c.cure) {
 			t.Errorf("%+v: %+v", c, r)
+		}
+	}
+}
+
+func TestLargestJob(t *testing.T) {
+	for port, want := range map[string]string{"a (131072 queue pairs)": " 9 nodes of 128 ", "a (262144 queue pairs): b": " 17 nodes ", "a (16383 queue pairs)": "too few"} {
+		if got := largestJob(port, 128); !strings.Contains(got, want) {
+			t.Errorf("%s: %q, want %q", port, got, want)
 		}
 	}
 }

@@ -76,7 +76,7 @@ func (c Config) runStage(ctx context.Context, name, check string, flags uintptr)
 func (c Config) command(ctx context.Context, stage string, flags uintptr, uid, gid int) *exec.Cmd {
 	argv := c.Stage(stage)
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Dir = "/"
+	cmd.Dir, cmd.Env = "/", append(os.Environ(), c.FabricSettings...)
 	cmd.SysProcAttr = inUserNamespace(flags, uid, gid)
 	return cmd
 }

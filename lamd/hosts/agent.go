@@ -129,11 +129,13 @@ type agent struct {
 	idleLooks  int      // since the last request
 	stalled    []string // as in lookOrder
 
-	trial trial.Host
+	trial  trial.Host
+	fabric doctor.FabricEnd
 }
 
 func (a *agent) undo() {
 	_ = a.trial.Close() // the caller is gone
+	a.fabric.Close()
 	if a.host != nil {
 		a.host.Undo()
 	}
@@ -152,6 +154,8 @@ func (a *agent) do(ctx context.Context, r request) (any, error) {
 		return with(r, func(o examineOrder) ([]doctor.Result, error) { return examineHere(ctx, o), nil })
 	case doTry:
 		return with(r, func(o trial.Order) (trial.Answer, error) { return a.trial.Do(ctx, o) })
+	case doFabric:
+		return with(r, func(o doctor.FabricOrder) (doctor.FabricAnswer, error) { return a.fabric.Do(ctx, o), nil })
 	case doListen:
 		return with(r, func(o listenOrder) (_ struct{}, err error) {
 			a.ports.close() // of a network that did not connect all hosts

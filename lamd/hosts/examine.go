@@ -56,7 +56,7 @@ func Examine(ctx context.Context, o Options) []Finding {
 			all = append(all, finding(rest.hosts[i], checkFit, err))
 		}
 	}
-	return append(append(all, rest.processors()...), rest.connections(ctx)...)
+	return slices.Concat(all, rest.processors(), rest.connections(ctx), fabricBetween(ctx, rest.hosts))
 }
 
 // finding turns a refusal into a Finding; the remedy is the text after the first semicolon.
@@ -101,7 +101,7 @@ func (b *boot) examine(ctx context.Context, h *host) (all []Finding, fits bool) 
 		say("own disk", doctor.Warn, n, "set LAM_STATE_DIR to a directory that each host has for itself")
 	}
 	var results []doctor.Result
-	if err := h.s.ask(ctx, doExamine, examineOrder{h.facts.Dirs, b.o.Network}, &results); err != nil {
+	if err := h.s.ask(ctx, doExamine, examineOrder{h.facts.Dirs, b.o.Network, fabricSettings()}, &results); err != nil {
 		return append(all, finding(h, "examination", err)), false
 	}
 	for _, r := range results {
@@ -167,6 +167,8 @@ func (b *boot) connections(ctx context.Context) []Finding {
 type examineOrder struct {
 	paths.Dirs
 	Network string `json:"network,omitempty"` // "" = what the user may have
+
+	FabricSettings []string `json:"fabric_settings,omitempty"`
 }
 
 // stageOf is an argument of the agent, before the name of a stage of package doctor and
@@ -183,7 +185,7 @@ func examineHere(ctx context.Context, o examineOrder) []doctor.Result {
 func examiner(o examineOrder) doctor.Config {
 	return doctor.Config{
 		Stage:   func(name string) []string { return []string{"/proc/self/exe", "agent", stageOf, name, o.Network} },
-		Runtime: o.Runtime, State: o.State, Network: o.Network,
+		Runtime: o.Runtime, State: o.State, Network: o.Network, FabricSettings: o.FabricSettings,
 	}
 }
 

@@ -19,6 +19,7 @@ const (
 	doLook    = "look"    // lookOrder -> Facts
 	doExamine = "examine" // examineOrder -> []doctor.Result
 	doTry     = "try"     // trial.Order -> trial.Answer
+	doFabric  = "fabric"  // doctor.FabricOrder -> doctor.FabricAnswer
 	doListen  = "listen"  // listenOrder -> nothing
 	doReach   = "reach"   // reachOrder -> []unreached
 	doMeasure = "measure" // netip.AddrPort, where another agent listens -> job.Speed

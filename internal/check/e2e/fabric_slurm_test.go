@@ -31,6 +31,7 @@ func TestFabricUnderSlurm(t *testing.T) {
 	stories := []slurmtest.Story{
 		{Name: "srun", Nodes: 3, Tell: fabricStory("sbatch", "lam srun"+flags+"-n 2 fabric.mpich", withoutComments(string(want)))},
 		{Name: "sbatch", Nodes: 3, Tell: fabricStory("lam sbatch"+flags, "mpirun -n 2 fabric.openmpi", withoutComments(string(want)))},
+		{Name: "verbs", Nodes: 2, Tell: verbsStory},
 	}
 	c.Beside(t, slurmtest.Sample(t, 1, stories...)...)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/internal/doctor/selftest"
 	"github.com/lampause/lampause/journal/trial"
 	"github.com/lampause/lampause/lamd/hosts"
+	"github.com/lampause/lampause/lamd/local"
 )
 
 // exitUnhealthy is the exit code of a doctor that found something missing.
@@ -46,7 +47,9 @@ gets wrong are named in a warning.
 
 RDMA:
 Where there is an adapter, it connects two queue pairs from the namespaces of a pod, as
-mpirun --fabric rdma would. A failure is only a warning.
+mpirun --fabric rdma would, and says how many nodes its queue pairs allow. In a Slurm job
+or a cluster it also connects this host with another, and with -H each host with the next.
+A failure is only a warning.
 
 Hosts:
 With -H or --hostfile, no jobs are run. It checks each host, compares clocks and CPUs, and
@@ -93,7 +96,7 @@ func newDoctor(a *App) *cobra.Command {
 			}
 			switch stage {
 			case "":
-				return a.examineHere(cmd.Context(), c, quick, wait)
+				return a.examineHere(cmd.Context(), c, on, quick, wait)
 			case stageSelfTest:
 				return selftest.Serve(cmd.Context(), selftest.Config{Lam: c.Stage(stage)[0], Limit: wait, Launcher: a.allocation().Launcher}, a.Stdin, a.Stdout)
 			}
@@ -111,8 +114,11 @@ func newDoctor(a *App) *cobra.Command {
 }
 
 // examineHere checks this machine and, unless quick, runs the self-test.
-func (a *App) examineHere(ctx context.Context, c doctor.Config, quick bool, wait time.Duration) (err error) {
+func (a *App) examineHere(ctx context.Context, c doctor.Config, on hostFlags, quick bool, wait time.Duration) (err error) {
 	all := doctor.Run(ctx, c)
+	if !quick && doctor.HasFabric(all) {
+		all = append(all, fabricToNeighbor(ctx, a, on)...)
+	}
 	var verdicts []doctor.Result
 	if !quick {
 		if a.Terminal {
@@ -127,6 +133,42 @@ func (a *App) examineHere(ctx context.Context, c doctor.Config, quick bool, wait
 		all = append(all, doctor.Facts(ctx, c)...)
 	}
 	return cmp.Or(err, a.showHealth(append(all, verdicts...)))
+}
+
+// fabricToNeighbor tries RDMA between this host and another of its Slurm job or cluster.
+func fabricToNeighbor(ctx context.Context, a *App, on hostFlags) (all []doctor.Result) {
+	notTried := func(status doctor.Status, why any) []doctor.Result {
+		return []doctor.Result{{Check: doctor.CheckFabricHosts, Status: status, Detail: fmt.Sprint("not tried: ", why)}}
+	}
+	here, names := a.Env.Get("SLURMD_NODENAME"), []string(nil)
+	nodes, launcher := a.allocation().Nodes()
+	for _, n := range nodes {
+		names = append(names, n.Host)
+	}
+	if d, err := a.Dirs(); len(names) < 2 && err == nil {
+		if c, err := local.Read(d); err == nil && local.Belongs(d) != "" && len(c.Nodes) > 0 {
+			here, names, launcher = string(c.Nodes[0].Node), nil, nil
+			for _, n := range c.Hosts {
+				names = append(names, string(n))
+			}
+		}
+	}
+	if len(names) < 2 {
+		return notTried(doctor.OK, "that takes a Slurm job with two nodes, a cluster, or -H")
+	}
+	i := max(slices.Index(names, here), 0)
+	on.list = names[i] + "," + names[(i+1)%len(names)]
+	o, err := a.hostOptions(on)
+	if err != nil {
+		return notTried(doctor.Warn, err)
+	}
+	if launcher != nil {
+		o.Launcher = launcher
+	}
+	for _, f := range hosts.TryFabric(ctx, o) {
+		all = append(all, f.Result)
+	}
+	return all
 }
 
 // tryFiles tries a file system from several hosts, or from this one alone.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/internal/hostfile"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/mpirun"
 )
@@ -32,4 +33,13 @@ func (a *Allocation) system() *system.Slurm {
 func (a *Allocation) Several(c rerun.Command) bool {
 	n, err := strconv.Atoi(a.Env.Get("SLURM_JOB_NUM_NODES"))
 	return err == nil && n > 1 && (c.Nodes != "1" || c.Words(among(nodeChoices)) != nil)
+}
+
+// Nodes returns the nodes of the job, none outside of one, and the words before a node's name that run a command there.
+func (a *Allocation) Nodes() (nodes []hostfile.Entry, launcher []string) {
+	nodes, err := hostfile.ParseList("SLURM_JOB_NODELIST", a.Env.Get("SLURM_JOB_NODELIST"))
+	if err != nil {
+		return nil, nil
+	}
+	return nodes, a.steps(spread{}).Launcher
 }

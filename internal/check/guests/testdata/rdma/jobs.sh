@@ -59,6 +59,8 @@ finish() {
 case_doctor() {
 	user 'lam doctor --quick' >/tmp/out || fail "exit status $?"
 	grep 'RDMA from a pod *OK.*queue pairs carry data' /tmp/out || fail "no queue pair was connected"
+	user 'LAM_FABRIC_SL=3 lam doctor --launcher launch --wait 1ms' >/tmp/out # no time for test jobs
+	grep 'RDMA between hosts *OK.*h1 and h2 exchange data' /tmp/out || fail "no other host was connected"
 }
 
 case_losses() {

@@ -1,0 +1,47 @@
+package hosts
+
+import (
+	"context"
+	"os"
+
+	"github.com/lampause/lampause/internal/doctor"
+	"github.com/lampause/lampause/internal/rankenv"
+)
+
+// TryFabric is the part of Examine that sends data over RDMA. The hosts may be nodes of a cluster. A host that cannot be
+// reached is only a warning.
+func TryFabric(ctx context.Context, o Options) []Finding {
+	b := newBoot(o)
+	defer b.close()
+	if missing := b.agents(ctx); len(missing) > 0 {
+		f := missing[0]
+		f.Check, f.Status, f.Detail = doctor.CheckFabricHosts, doctor.Warn, "not tried: "+f.Host+": "+f.Detail
+		return []Finding{f}
+	}
+	return fabricBetween(ctx, b.hosts)
+}
+
+// fabricSettings are those that the caller's jobs would get.
+func fabricSettings() []string { return rankenv.FabricSettings(os.Environ()) }
+
+func fabricBetween(ctx context.Context, hosts []*host) (all []Finding) {
+	ends := make([]doctor.FabricHost, len(hosts))
+	for i, h := range hosts {
+		var lost error // after which the session must not be used
+		ends[i] = doctor.FabricHost{Name: h.entry.Host, Do: func(ctx context.Context, o doctor.FabricOrder) (a doctor.FabricAnswer) {
+			ctx, cancel := context.WithTimeout(ctx, lookMax)
+			defer cancel()
+			if lost == nil {
+				lost = h.s.ask(ctx, doFabric, o, &a)
+			}
+			if lost != nil {
+				a.Problem = lost.Error()
+			}
+			return a
+		}}
+	}
+	for _, r := range doctor.FabricBetween(ctx, ends, fabricSettings()) {
+		all = append(all, Finding{Result: r})
+	}
+	return all
+}
