@@ -8,6 +8,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/progress"
 )
 
 // view is memory as one process maps it.
@@ -44,6 +45,7 @@ func (v *view) move(r kernel.Range, to Runs) {
 			pages = append(pages, page.Start)
 		}
 		kernel.MovePages(v.pid, v.addresses(pages), node)
+		progress.Made()
 	}
 }
 
