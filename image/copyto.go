@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -25,7 +26,8 @@ func (d *JobDir) CopyTo(ctx context.Context, to *JobDir, epoch job.Epoch, pod jo
 
 // Copy copies the image of pod at epoch, which want describes, to another directory of images,
 // such as one on shared storage. Files that images of other epochs already have there are linked, as by a Receiver with
-// Recheck. It returns how many bytes were copied. The epoch may be removed here meanwhile.
+// Recheck. It returns how many bytes were copied. The epoch may be removed here meanwhile, unless it has more
+// files than can stay open.
 //
 // Expected errors: fs.ErrNotExist, ErrIncomplete, ErrCorrupt, also when another image of that pod and epoch
 // is there; those of the file systems.
@@ -42,14 +44,28 @@ func (d *JobDir) Copy(ctx context.Context, to *JobDir, epoch job.Epoch, pod job.
 			_ = f.Close() // read only
 		}
 	}()
+	most := 2 * openMost()
 	for name := range list {
-		if here.omits(name) {
+		if here.omits(name) || len(files) == most {
 			continue
 		}
 		if files[name], err = d.OpenFile(epoch, pod, name); err != nil {
 			delete(files, name)
 			return 0, fmt.Errorf("copy image: %w", err)
 		}
+	}
+	with := func(name string, use func(io.Reader) error) error {
+		switch {
+		case files[name] != nil:
+			return use(files[name])
+		case here.omits(name):
+			return ErrIncomplete
+		}
+		f, err := d.OpenFile(epoch, pod, name)
+		if err != nil {
+			return err
+		}
+		return errors.Join(use(f), f.Close())
 	}
 	r, err := to.Receive(epoch, pod, want)
 	if errors.Is(err, ErrExists) {
@@ -59,7 +75,7 @@ func (d *JobDir) Copy(ctx context.Context, to *JobDir, epoch job.Epoch, pod job.
 		return 0, fmt.Errorf("copy image: %w", err)
 	}
 	r.opts, r.epochBytes, r.rechecks = o.Options, o.Epoch, true
-	if copied, err = r.copyAll(ctx, files); err == nil {
+	if copied, err = r.copyAll(ctx, with); err == nil {
 		_, err = r.Commit()
 	}
 	if errors.Is(err, ErrCorrupt) {
@@ -71,8 +87,8 @@ func (d *JobDir) Copy(ctx context.Context, to *JobDir, epoch job.Epoch, pod job.
 	return copied, nil
 }
 
-// copyAll takes what is missing from open files.
-func (r *Receiver) copyAll(ctx context.Context, files map[string]*os.File) (copied int64, err error) {
+// copyAll takes what is missing from the files that with opens.
+func (r *Receiver) copyAll(ctx context.Context, with func(name string, use func(io.Reader) error) error) (copied int64, err error) {
 	_, task := meter.Begin(ctx, meter.Store, r.MissingBytes())
 	defer task.End(&err)
 	// The manifest comes first; after it, files that are already there no longer count as missing.
@@ -89,9 +105,7 @@ func (r *Receiver) copyAll(ctx context.Context, files map[string]*os.File) (copi
 		if r.shareHelper(ctx, r.manifest, name) {
 			continue
 		}
-		if err = ErrIncomplete; files[name] != nil {
-			err = r.File(ctx, name, task.Reader(files[name]))
-		}
+		err = with(name, func(src io.Reader) error { return r.File(ctx, name, task.Reader(src)) })
 		if IsDamage(err) && r.manifest.dispensable(name) {
 			err = r.omit(name)
 		} else if err == nil {

@@ -138,7 +138,7 @@ func (p *PageWriter) choose(kept []Run) (index []int, segs []segment) {
 // share links a file of the base into this image.
 func (w *Writer) share(f *pageFile) error {
 	name := f.part.name()
-	if err := linkBeneath(w.base.dir, w.dir, name, f.f, w.step); err != nil {
+	if err := f.linkTo(w.base.dir, w.dir, w.step); err != nil {
 		return err
 	}
 	w.mu.Lock()

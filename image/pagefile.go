@@ -22,7 +22,9 @@ func leUint64(b []byte) uint64 { return binary.LittleEndian.Uint64(b) }
 // for concurrent use.
 type pageFile struct {
 	part    partID
-	f       *os.File
+	f       *os.File // nil after openOnDemand
+	dir     *os.File // set by that
+	once    bool     // with dir: see Reader.ReadOnce
 	direct  *os.File // the same with O_DIRECT; nil unless Reader.ReadOnce has opened it
 	size    int64
 	comp    Compression
@@ -88,7 +90,7 @@ func (p *pageFile) load(earlier bool) error {
 // index reads the index and checks it.
 func (p *pageFile) index() ([]segment, []Run, error) {
 	b := make([]byte, p.size-trailerSize-p.tail.indexOff)
-	if err := readAt(p.f, b, p.tail.indexOff); err != nil {
+	if err := p.readAt(b, p.tail.indexOff); err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", p.part.name(), err)
 	}
 	segs, runs, err := decodeIndex(b, p.tail, p.comp, p.part.Epoch)
@@ -213,6 +215,8 @@ func (p *pageFile) close() error {
 	if p.zstd != nil {
 		p.zstd.Close()
 	}
-	p.closeDirect()
+	if p.closeDirect(); p.f == nil {
+		return nil
+	}
 	return p.f.Close()
 }

@@ -122,8 +122,11 @@ func (r *Reader) load(want *Identity) error {
 	if err := r.loadManifest(want); err != nil {
 		return err
 	}
-	files := 0
-	for name := range r.manifest.Files {
+	files, most := 0, openMost()
+	largestFirst := slices.SortedFunc(maps.Keys(r.manifest.Files), func(a, b string) int {
+		return cmp.Compare(r.manifest.Files[b].Size, r.manifest.Files[a].Size)
+	})
+	for _, name := range largestFirst {
 		part := r.manifest.partOf(name)
 		if part.Epoch != r.manifest.Epoch && part.kind != kindHelper {
 			continue
@@ -137,7 +140,11 @@ func (r *Reader) load(want *Identity) error {
 			return err
 		}
 		r.parts[name] = p
-		files += len(p.files)
+		if files += len(p.files); files > most {
+			for _, f := range p.files {
+				f.openOnDemand(r.dir)
+			}
+		}
 	}
 	if files != len(r.manifest.Files) {
 		return fmt.Errorf("%w: %d of %d page files are used", ErrCorrupt, files, len(r.manifest.Files))
@@ -283,7 +290,11 @@ func (r *Reader) VerifyDigests(ctx context.Context) (err error) {
 	defer task.End(&err)
 	return eachFile(ctx, r.files(), Workers(), func(ctx context.Context, p *pageFile, _ int) error {
 		listed := r.manifest.Files[p.part.name()]
-		got, err := hashLike(ctx, p.f, listed)
+		var got job.File
+		err := p.with(func(f *os.File) (err error) {
+			got, err = hashLike(ctx, f, listed)
+			return err
+		})
 		if err != nil {
 			return fmt.Errorf("image %s: %s: %w", r.dir.Name(), p.part.name(), err)
 		}

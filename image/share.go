@@ -84,6 +84,7 @@ func (r *Receiver) shareAll(ctx context.Context, m *Manifest) error {
 				r.noteDamage(o.dir, name, err)
 				continue
 			}
+			p.openOnDemand(r.dir)
 			linked = append(linked, p)
 			r.mu.Lock()
 			r.got[name], r.linked = true, true
@@ -109,7 +110,7 @@ func (r *Receiver) shareOne(ctx context.Context, dir *os.File, name string, m *M
 		err = p.verify(ctx, 1)
 	}
 	if err == nil {
-		err = linkBeneath(dir, r.dir, name, p.f, r.step)
+		err = p.linkTo(dir, r.dir, r.step)
 	}
 	if err != nil {
 		return nil, errors.Join(err, p.close())

@@ -10,7 +10,14 @@ import (
 // page cache. That saves a copy, and as much memory again as the processes get. Call it before any page is read.
 func (r *Reader) ReadOnce() {
 	for _, f := range r.files() {
-		if f.direct == nil && f.comp == CompressNone && !mostlyCached(f.f, f.size) {
+		if f.direct != nil || f.comp != CompressNone || f.size < directLeast {
+			continue
+		}
+		_ = f.with(func(file *os.File) error { // else the read reports it
+			f.once = !mostlyCached(file, f.size)
+			return nil
+		})
+		if f.once && f.f != nil {
 			f.direct = reopenDirect(r.dir, f)
 		}
 	}
@@ -20,6 +27,7 @@ func (r *Reader) ReadOnce() {
 func (r *Reader) ReadAgain() {
 	for _, f := range r.files() {
 		f.closeDirect()
+		f.once = false
 	}
 }
 
@@ -51,8 +59,14 @@ const directLeast = MaxRunBytes / 4
 
 // readStored fills b from the data of the file.
 func (p *pageFile) readStored(b []byte, off int64) error {
-	if p.direct != nil && len(b) >= directLeast && readAt(p.direct, b, off) == nil {
+	direct := p.direct
+	if direct == nil && p.f == nil && p.once && len(b) >= directLeast {
+		if direct = reopenDirect(p.dir, p); direct != nil {
+			defer direct.Close()
+		}
+	}
+	if direct != nil && len(b) >= directLeast && readAt(direct, b, off) == nil {
 		return nil
 	}
-	return readAt(p.f, b, off) // also where b is not aligned
+	return p.readAt(b, off) // also where b is not aligned
 }

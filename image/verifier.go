@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -39,7 +40,11 @@ func (v *Verifier) verify(ctx context.Context, r *Reader, files []*pageFile, wor
 	intact := map[fileVersion]bool{}
 	var seen, unseen []*pageFile
 	for _, f := range files {
-		st, err := f.f.Stat()
+		var st os.FileInfo
+		err := f.with(func(file *os.File) (err error) {
+			st, err = file.Stat()
+			return err
+		})
 		if err != nil {
 			return err
 		}
@@ -62,7 +67,8 @@ func (v *Verifier) verify(ctx context.Context, r *Reader, files []*pageFile, wor
 		return err
 	}
 	for _, f := range unseen {
-		_ = unix.Fadvise(int(f.f.Fd()), 0, 0, unix.FADV_DONTNEED) // a hint: the job has better use for the memory
+		// A hint: the job has better use for the memory.
+		_ = f.with(func(file *os.File) error { return unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED) })
 	}
 	v.intact = intact
 	return nil
