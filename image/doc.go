@@ -69,8 +69,8 @@
 //	digest          a whole file (digest.go)       also against intent, as the log has the listDigest
 //	listDigest      names, sizes, digests          identity of an image; SetDigest that of an epoch
 //
-// Every byte is hashed by XXH3 and BLAKE3 while it is written, and by XXH3 when it
-// is received. A received manifest must have the SHA-256 that the log says; it
+// Every byte is hashed by XXH3 and BLAKE3 while it is written, and by XXH3 when it is read back
+// (readback.go, verifier.go) or received. A received manifest must have the SHA-256 that the log says; it
 // vouches for the trailers, and they for the rest. Reader.Verify checks all XXH3 at
 // memory speed, before a recovery touches anything. Reader.VerifyDigests checks all
 // digests, before a restart of all ranks, when none is left to vouch for the images.

@@ -41,6 +41,14 @@ func (p *pageFile) match(ctx context.Context, sums []uint64) error {
 	if err != nil {
 		return err
 	}
+	if r := mismatch(runs, sums); r != nil {
+		return fmt.Errorf("%w: %s: checksum of the run at %x", ErrCorrupt, p.part.name(), r.Addr)
+	}
+	return nil
+}
+
+// mismatch returns the first run of an uncompressed file that does not have the sums of its pages; nil if all do.
+func mismatch(runs []Run, sums []uint64) *Run {
 	for i := range runs {
 		r := &runs[i]
 		if r.Zero || r.seg != 0 {
@@ -48,7 +56,7 @@ func (p *pageFile) match(ctx context.Context, sums []uint64) error {
 		}
 		first := int(r.offset / pageSize)
 		if first+len(r.sums) > len(sums) || !slices.Equal(r.sums, sums[first:first+len(r.sums)]) {
-			return fmt.Errorf("%w: %s: checksum of the run at %x", ErrCorrupt, p.part.name(), r.Addr)
+			return r
 		}
 	}
 	return nil

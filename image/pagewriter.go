@@ -28,6 +28,8 @@ type Options struct {
 	Last bool
 	// Memory is the limit that the writer respects on an in-memory file system; nil for none.
 	Memory Memory
+	// ReadBack, if set, has large files of a Direct image checked while they are written.
+	ReadBack *ReadBack
 }
 
 // flushBytes is how much is gathered for one write.
@@ -45,6 +47,9 @@ type PageWriter struct {
 	part partID
 	out  spool
 	enc  packer
+
+	direct bool        // it was begun past the page cache, and the index is still to come
+	back   *backReader // nil unless it is read back
 
 	base      *PageReader // nil without one
 	headerSum uint64
@@ -79,6 +84,7 @@ func newPageWriter(w *Writer, part partID, f *os.File, o Options) (*PageWriter, 
 	copy(header, encodeHeader(part, o.Compression))
 	p.headerSum = leUint64(header[headerSize-8:])
 	p.out.f.direct(o.Direct && o.Compression == CompressNone)
+	p.direct = p.out.f.on
 	p.queue(header)
 	return p, p.Settle() // the header page belongs to this function
 }
@@ -209,11 +215,14 @@ func (p *PageWriter) flush() {
 		return
 	}
 	p.out.add(bufs, p.off, p.end)
+	earlier := p.off
 	p.off = p.end
 	for _, b := range bufs {
 		p.hash.write(b)
 	}
-	p.err = before.wait()
+	if p.err = before.wait(); p.err == nil && p.direct {
+		p.readBack(earlier)
+	}
 }
 
 // Flush is Settle in two parts: the memory given to Write so far is the caller's again when wait has
@@ -246,6 +255,10 @@ func (p *PageWriter) Close() error {
 	p.closed = true
 	p.seal()
 	p.err = p.Settle()
+	if p.err == nil && p.direct {
+		p.readBack(p.end)
+	}
+	p.direct = false
 	p.out.f.direct(false)
 	index := encodeIndex(p.segs, p.runs)
 	t := trailer{
@@ -261,9 +274,11 @@ func (p *PageWriter) Close() error {
 	if p.err == nil {
 		p.err = syncFile(p.out.f.File, p.part.name(), p.w.step)
 	}
+	tail := leUint64(end[trailerSize-8:])
+	p.endReadBack(tail)
 	if err := p.out.f.Close(); err != nil && p.err == nil {
 		p.err = fmt.Errorf("close %s: %w", p.part.name(), err)
 	}
-	p.w.finished(p, job.File{Size: p.end, BLAKE3: p.hash.digest()}, leUint64(end[trailerSize-8:]))
+	p.w.finished(p, job.File{Size: p.end, BLAKE3: p.hash.digest()}, tail)
 	return p.err
 }

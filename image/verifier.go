@@ -14,6 +14,8 @@ import (
 // that are not modified, it reads only a bounded part, another one at each epoch. The zero value is ready; it is not
 // safe for concurrent use.
 type Verifier struct {
+	ReadBack *ReadBack // as in the Options of the images; may be nil
+
 	intact map[fileVersion]bool
 }
 
@@ -51,7 +53,7 @@ func (v *Verifier) verify(ctx context.Context, r *Reader, files []*pageFile, wor
 		version := fileVersion{f.tailSum, st.ModTime().UnixNano()}
 		if intact[version] = true; v.intact[version] {
 			seen = append(seen, f)
-		} else {
+		} else if !v.ReadBack.take(version) {
 			unseen = append(unseen, f)
 		}
 	}

@@ -68,6 +68,9 @@ func (p *Pod) store(ctx context.Context, snap *keptEpoch, x Extra, dir *image.Jo
 	if err := snap.Memory.Finish(ctx); err != nil {
 		return job.Written{}, err
 	}
+	if snap.Memory.Held() != "" { // the processes wait for the disk
+		o.ReadBack = nil
+	}
 	inc, base := p.increment(snap)
 	if base = cmp.Or(base, snap.Scratch.Base()); base == 0 && p.cfg.ReuseInputs && o.Compression == image.CompressNone {
 		base = inputs.EpochWithCopies(ctx, dir, id)

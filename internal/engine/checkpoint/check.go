@@ -18,6 +18,9 @@ type Checker struct {
 	mu    sync.Mutex
 	pages image.Verifier
 	cause string // why the previous image was refused
+
+	// ReadBack belongs into the image.Options of images that are not Urgent.
+	ReadBack image.ReadBack
 }
 
 // Candidate is an image that is written and not yet committed.
@@ -40,6 +43,7 @@ func (c *Checker) Check(ctx context.Context, img Candidate) error {
 	c.mu.Lock() // not held meanwhile: a read that hangs must not block the next checkpoint
 	pages, previous := c.pages, c.cause
 	c.mu.Unlock()
+	pages.ReadBack = &c.ReadBack
 	err := img.check(ctx, &pages)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)

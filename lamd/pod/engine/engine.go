@@ -264,7 +264,7 @@ func (e *Engine) Write(ctx context.Context, epoch job.Epoch, extra []byte, count
 	if e.live {
 		write = e.writeHollow
 	}
-	w, err := write(ctx, epoch, e.images, image.Options{Direct: true, Modest: true, Memory: pause.Memory}, pause.Extra{Stdio: counts, PMI: extra})
+	w, err := write(ctx, epoch, e.images, image.Options{Direct: true, Modest: true, Memory: pause.Memory, ReadBack: &e.checker.ReadBack}, pause.Extra{Stdio: counts, PMI: extra})
 	if err != nil {
 		return job.Written{}, markRetry(e.images.Explain(err))
 	}

@@ -157,6 +157,12 @@ func store(ctx context.Context, pod *pause.Pod, d *image.JobDir, c *Checkpoint, 
 	}
 	begin := time.Now()
 	o.Modest, o.Last, o.Memory = true, c.Kill, pause.Memory
+	if c.checker == nil {
+		c.checker = &checkpoint.Checker{}
+	}
+	if !c.urgent(extra) {
+		o.ReadBack = &c.checker.ReadBack
+	}
 	written, err := pod.Write(ctx, c.Epoch, d, o, pause.Extra{PMI: c.state, CPUs: allotted})
 	c.WriteMS = msSince(begin)
 	ends := c.Kill || c.Stop

@@ -20,12 +20,9 @@ import (
 // checkImage refuses the image that was just written if a restart would. A refused image is removed, so
 // that the previous one is the newest again.
 func (c *Checkpoint) checkImage(ctx context.Context, pod *pause.Pod, d *image.JobDir, w *job.Written, extra Outsiders) error {
-	if c.checker == nil {
-		c.checker = &checkpoint.Checker{}
-	}
 	var notes []string
 	err := c.checker.Check(ctx, checkpoint.Candidate{
-		Writer: pod, Images: d, Epoch: c.Epoch, Urgent: c.Kill && extra.unattended,
+		Writer: pod, Images: d, Epoch: c.Epoch, Urgent: c.urgent(extra),
 		Accept: func(r *image.Reader) error {
 			notes = nodeBound(r.Manifest(), c.own, extra.durable)
 			_, err := coveredBy(r.Manifest().PMI)
@@ -44,6 +41,9 @@ func (c *Checkpoint) checkImage(ctx context.Context, pod *pause.Pod, d *image.Jo
 	c.Notes = append(c.Notes, notes...)
 	return nil
 }
+
+// urgent reports whether the checkpoint races the end of its batch job.
+func (c *Checkpoint) urgent(extra Outsiders) bool { return c.Kill && extra.unattended }
 
 // nodeBound warns of files in temporary directories that a restart needs and that the image lacks.
 func nodeBound(m *image.Manifest, own, durable []string) []string {
