@@ -9,11 +9,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
@@ -104,16 +102,8 @@ func (t *Table) Close() {
 
 // list adds processes and their descriptors to the table.
 func (t *Table) list(ctx context.Context, procs ...*fdkind.Process) error {
-	found := make([][]*fdkind.Descriptor, len(procs))
-	var eg errgroup.Group
-	eg.SetLimit(runtime.GOMAXPROCS(0))
-	for i, p := range procs {
-		eg.Go(func() (err error) {
-			found[i], err = readDescriptors(ctx, p)
-			return err
-		})
-	}
-	if err := eg.Wait(); err != nil {
+	found, err := tree.Gather(procs, func(p *fdkind.Process) ([]*fdkind.Descriptor, error) { return readDescriptors(ctx, p) })
+	if err != nil {
 		return err
 	}
 	for i, p := range procs {

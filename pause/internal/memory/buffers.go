@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // takeBuffer returns a buffer of at least size bytes: the smallest spare one
@@ -211,8 +212,9 @@ func (g *Pool) prepare(ctx context.Context) error {
 
 // rssOf adds up the anonymous and the shared memory of processes, in bytes. Those that have ended have none.
 func rssOf(pids []int) (own, shared int64) {
-	for _, pid := range pids {
-		if st, err := procfs.ReadStatus(pid); err == nil {
+	all, _ := tree.Gather(pids, procfs.ReadStatus) // some may have ended
+	for _, st := range all {
+		if st != nil {
 			own, shared = own+st.RSSAnon, shared+st.RSSShared
 		}
 	}

@@ -4,12 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync/atomic"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/pause/internal/snapshot"
+	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
 )
 
@@ -28,18 +27,8 @@ func (rb *Rollback) Load(ctx context.Context, covered func(path string) bool) (L
 		return loaded, rb.lost.err()
 	}
 	// Shared memory that one process must map again may survive only in a mapping that another must drop.
-	var remaps atomic.Bool
-	var eg errgroup.Group
-	for _, c := range snap.Procs {
-		eg.Go(func() error {
-			list, err := process.Unmapped(c.PID, &c.Image)
-			if slices.ContainsFunc(list, func(m image.Mapping) bool { return m.Object != 0 }) {
-				remaps.Store(true)
-			}
-			return err
-		})
-	}
-	if err := eg.Wait(); err != nil || remaps.Load() {
+	lists, err := tree.Gather(snap.Procs, func(c *snapshot.Process) ([]image.Mapping, error) { return process.Unmapped(c.PID, &c.Image) })
+	if err != nil || slices.ContainsFunc(slices.Concat(lists...), func(m image.Mapping) bool { return m.Object != 0 }) {
 		return loaded, err
 	}
 	if err := rb.stopDevices(ctx); err != nil {

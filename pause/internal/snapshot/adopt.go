@@ -84,8 +84,12 @@ func withLiveLinks(root string, places []image.Place) []image.Place {
 // adoptFiles matches the epoch's files with the live files. Processes that were just built have all of them
 // open. Processes that ran on may have other files open by now, so only objects are looked for then.
 func (s *Snapshot) adoptFiles(built bool) error {
-	for _, c := range s.Procs {
-		if err := s.adoptMaps(c, built); err != nil {
+	live, err := tree.Gather(s.Procs, func(c *Process) ([]procfs.Map, error) { return procfs.Maps(c.PID) })
+	if err != nil {
+		return err
+	}
+	for i, c := range s.Procs {
+		if err := s.adoptMaps(c, live[i], built); err != nil {
 			return err
 		}
 		for _, fd := range c.Image.FDs {
@@ -117,11 +121,7 @@ func (s *Snapshot) adoptFile(c *Process, num int, d *image.Description, built bo
 	return s.NowIs(d, procfs.OwnFD(fd))
 }
 
-func (s *Snapshot) adoptMaps(c *Process, built bool) error {
-	live, err := procfs.Maps(c.PID)
-	if err != nil {
-		return err
-	}
+func (s *Snapshot) adoptMaps(c *Process, live []procfs.Map, built bool) error {
 	c.Image.Maps = slices.Clone(c.Image.Maps)
 	for i := range c.Image.Maps {
 		v := &c.Image.Maps[i]

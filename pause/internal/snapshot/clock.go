@@ -20,10 +20,13 @@ func readClock(ctx context.Context, procs []*tree.Process) (image.Clock, error) 
 	if len(procs) == 0 {
 		return c, nil // all have ended
 	}
-	for _, p := range procs { // what cannot be read counts as 0
-		cpu, _ := procfs.CPUTime(p.PID)
-		written, _ := procfs.WrittenBytes(p.PID)
-		c.Usage.CPU, c.Usage.Written = c.Usage.CPU+cpu, c.Usage.Written+written
+	used, _ := tree.Gather(procs, func(p *tree.Process) (u image.Usage, _ error) { // what cannot be read counts as 0
+		u.CPU, _ = procfs.CPUTime(p.PID)
+		u.Written, _ = procfs.WrittenBytes(p.PID)
+		return u, nil
+	})
+	for _, u := range used {
+		c.Usage.CPU, c.Usage.Written = c.Usage.CPU+u.CPU, c.Usage.Written+u.Written
 	}
 	f := procs[0].Frozen
 	b := f.Batch(f.Leader())

@@ -3,6 +3,7 @@ package snapshot
 import (
 	"context"
 	"fmt"
+	"sync"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
@@ -18,7 +19,8 @@ import (
 // their pids in the pod. The snapshot has neither pages nor descriptors.
 func Survey(ctx context.Context, g *tree.Tree, pool *memory.Pool) (_ *Snapshot, _ map[int]*memory.Bulk, err error) {
 	s, found := &Snapshot{Tree: g}, map[int]*memory.Bulk{}
-	for _, q := range g.List() {
+	var mu sync.Mutex // guards found
+	s.Procs, err = tree.Gather(g.List(), func(q *tree.Process) (*Process, error) {
 		c := &Process{PID: q.PID, Rank: q.Rank}
 		var b *memory.Bulk
 		err := q.Tracer.Do(func() (err error) {
@@ -37,9 +39,15 @@ func Survey(ctx context.Context, g *tree.Tree, pool *memory.Pool) (_ *Snapshot, 
 			return placement.Record(ctx, q.Frozen, &c.Image, func() []kernel.Range { return b.Present })
 		})
 		if err != nil {
-			return nil, nil, fmt.Errorf("rank %d: %w", q.Rank, err)
+			return nil, fmt.Errorf("rank %d: %w", q.Rank, err)
 		}
-		s.Procs, found[c.Image.PID] = append(s.Procs, c), b
+		mu.Lock()
+		defer mu.Unlock()
+		found[c.Image.PID] = b
+		return c, nil
+	})
+	if err != nil {
+		return nil, nil, err
 	}
 	s.noteParents()
 	s.Shared.Clock, err = readClock(ctx, g.List())

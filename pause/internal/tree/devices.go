@@ -15,12 +15,7 @@ import (
 // checkPinned refuses processes whose memory a device may write: that leaves no mark on a page that was pinned
 // before it was scanned.
 func checkPinned(procs []*Process, obs *Obstacles) error {
-	for _, q := range procs {
-		if err := obs.Unsupported(q, q.Unpinned()); err != nil {
-			return err
-		}
-	}
-	return nil
+	return checkEach(procs, obs, func(q *Process, obs *Obstacles) error { return obs.Unsupported(q, q.Unpinned()) })
 }
 
 // Unpinned returns nil if no device can write to the memory of q.

@@ -13,11 +13,12 @@ import (
 func checkSessions(procs []*Process, obs *Obstacles) error {
 	images := make([]image.Process, len(procs))
 	inner, holder := map[int]int{}, map[int]*Process{}
+	status, err := Gather(procs, func(q *Process) (*procfs.Status, error) { return procfs.ReadStatus(q.PID) })
+	if err != nil {
+		return err
+	}
 	for i, q := range procs {
-		st, err := procfs.ReadStatus(q.PID)
-		if err != nil {
-			return err
-		}
+		st := status[i]
 		var zombies []image.Zombie
 		if q.hasZombies {
 			if zombies, err = process.Zombies(q.PID); err != nil {
@@ -31,7 +32,7 @@ func checkSessions(procs []*Process, obs *Obstacles) error {
 		}
 	}
 	list := proctree.Of(images)
-	_, err := proctree.Plan(list, proctree.OuterSession(list))
+	_, err = proctree.Plan(list, proctree.OuterSession(list))
 	if no, ok := errors.AsType[*proctree.SessionError](err); ok {
 		obs.Add(holder[no.PID], "%v", no)
 		return nil

@@ -16,7 +16,7 @@ func (g *Tree) checkShares(procs []*Process, obs *Obstacles) error {
 		order, err := g.sys.Kcmp(a, b, kind, 0, 0)
 		return order == 0, err
 	}
-	for _, q := range procs {
+	return checkEach(procs, obs, func(q *Process, obs *Obstacles) error {
 		for _, th := range q.Frozen.Threads[1:] {
 			files, err := same(q.PID, th.TID, kernel.KcmpFiles)
 			if errors.Is(err, unix.ENOSYS) {
@@ -34,7 +34,7 @@ func (g *Tree) checkShares(procs []*Process, obs *Obstacles) error {
 			}
 		}
 		if q.Parent == 0 {
-			continue
+			return nil
 		}
 		memory, err := same(q.PID, q.Parent, kernel.KcmpVM)
 		if errors.Is(err, unix.ENOSYS) {
@@ -48,7 +48,7 @@ func (g *Tree) checkShares(procs []*Process, obs *Obstacles) error {
 		switch {
 		case memory:
 			obs.AddRetry(q, "it shares its memory with its parent: it is about to execute a program")
-			continue
+			return nil
 		case files:
 			obs.Add(q, "it shares its descriptors with its parent")
 		case fs:
@@ -61,6 +61,6 @@ func (g *Tree) checkShares(procs []*Process, obs *Obstacles) error {
 		if sig := unix.Signal(st.ExitSignal); sig != unix.SIGCHLD { // execve resets it to SIGCHLD
 			obs.Add(q, "its parent is told of its end by signal %d instead of SIGCHLD", st.ExitSignal)
 		}
-	}
-	return nil
+		return nil
+	})
 }

@@ -18,13 +18,13 @@ import (
 // gets those of the restart, and an image has one clock for all processes. Source: namespaces(7),
 // time_namespaces(7), chroot(2).
 func (g *Tree) checkSurroundings(procs []*Process, obs *Obstacles) error {
+	all, err := Gather(procs, func(q *Process) (*surroundings, error) { return g.outsideContainer(q.PID) })
+	if err != nil {
+		return err
+	}
 	var first *surroundings
-	for _, q := range procs {
-		is, err := g.outsideContainer(q.PID)
-		if err != nil {
-			return err
-		}
-		from := first
+	for i, q := range procs {
+		is, from := all[i], first
 		if first == nil {
 			first = is
 			if from, err = parentSurroundings(q.PID); err != nil {
