@@ -214,7 +214,7 @@ func (r *round) programs() (slow, quick []string) {
 			"pairs":    fmt.Sprint("-n 200 -k 5 -m 300000 -u ", us),
 			"window":   fmt.Sprint("-n 200 -k 5 -u ", us),
 			"writers":  fmt.Sprint("200 ", us),
-			"crowd":    fmt.Sprint("10 ", 20*us),
+			"crowd":    fmt.Sprint("10 ", 80*us), // four times as long, as are its checkpoints
 			"lines":    fmt.Sprint("20000 ", us/100, " 500"),
 			"store.py": fmt.Sprint("200 ", float64(us)/1e6),
 		}[name]))
