@@ -25,9 +25,12 @@ type guestCase struct {
 
 var cases = []guestCase{
 	{name: "doctor", modules: "tun"},
-	{name: "soft-dirty", sources: []string{"../../../pause/testdata/c/churn.c"}, install: pauseTests},
+	{name: "soft-dirty", sources: []string{"../../../pause/testdata/c/churn.c"}, install: testsOf("../../../pause")},
 	{name: "incremental", sources: []string{"testdata/sparse.c"}, install: clusterPrograms},
-	{name: "numa", sources: []string{"testdata/placed.c"}, nodes: "4", cpus: []string{"max,-la57,-erms,-smap,-aes,-vaes,-pclmulqdq,-avx2,-ssse3,-sse4.2"}, install: clusterPrograms},
+	{
+		name: "numa", sources: []string{"testdata/placed.c", "../restores/testdata/puppet.c"}, install: testsOf("../restores"), nodes: "4",
+		cpus: []string{"max,-la57,-erms,-smap,-aes,-vaes,-pclmulqdq,-avx2,-ssse3,-sse4.2"}, // without what is slow to emulate
+	},
 	{name: "another-cpu", sources: []string{"testdata/vectors.c"}, cpus: []string{"Haswell-noTSX", "Haswell-noTSX,+mpx", "Haswell-noTSX,+pku"}},
 	{name: "files", sources: []string{"testdata/churn.c"}},
 	{name: "cgroup", sources: []string{"testdata/churn.c"}},
@@ -35,12 +38,14 @@ var cases = []guestCase{
 	{name: "containers", modules: "nfsd nfsv4 overlay", install: installNFS},
 }
 
-// pauseTests builds the tests of package pause.
-func pauseTests(t *testing.T, _ string) []string {
-	t.Helper()
-	tests := filepath.Join(t.TempDir(), "pause.test")
-	command(t, []string{"CGO_ENABLED=0"}, "go", "test", "-c", "-o", tests, "../../../pause")
-	return []string{tests}
+// testsOf builds the tests of the package in dir.
+func testsOf(dir string) func(*testing.T, string) []string {
+	return func(t *testing.T, _ string) []string {
+		t.Helper()
+		tests := filepath.Join(t.TempDir(), filepath.Base(dir)+".test")
+		command(t, []string{"CGO_ENABLED=0"}, "go", "test", "-c", "-o", tests, dir)
+		return []string{tests}
+	}
 }
 
 func clusterPrograms(*testing.T, string) []string {

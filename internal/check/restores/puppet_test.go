@@ -95,6 +95,7 @@ type puppet struct {
 	epoch     job.Epoch
 	written   *job.Written
 	rollbacks uint64
+	edit      func(*image.Manifest) // before a restart; may be nil
 
 	spare   *sandbox.Sandbox // with standby, which follows the checkpoints; nil without
 	standby *restart.Standby
@@ -226,6 +227,9 @@ func (p *puppet) restart() {
 		must(p.t, err)
 	}
 	r := p.image()
+	if p.edit != nil {
+		p.edit(r.Manifest())
+	}
 	must(p.t, built.Connect(ctx, stream.NewTree(kernel.New(nil), migrate.Config{}.Log), r.Manifest(), 0))
 	must(p.t, built.Build(ctx, p.box, r, migrate.Config{Sources: p, Files: job.FilesSave, Hollow: p.standby != nil}))
 	if p.standby != nil {

@@ -1,5 +1,5 @@
 // placed FILE: has memory of several kinds on several NUMA nodes. Whenever FILE has a new word, it prints how many
-// per cent of each kind are where they belong. "drop" discards its pages instead, and "end" ends it.
+// per cent of each kind are where they belong. "end" ends it.
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <pthread.h>
@@ -142,12 +142,6 @@ int main(int argc, char **argv) {
     FILE *f = fopen(argv[1], "r");
     int fresh = fscanf(f, "%31s", word) == 1 && strcmp(word, seen);
     fclose(f);
-    if (!fresh) continue;
-    if (!strcmp(strcpy(seen, word), "drop")) {
-      for (int k = 0; k < SPARSE; k++) madvise(at[k], SIZE, k == ANON || k == MEMFD || k == SYSV ? MADV_REMOVE : MADV_DONTNEED);
-      for (;;) pause(); // until the rollback
-    } else if (strcmp(word, "end")) {
-      report(word);
-    }
+    if (fresh && strcmp(strcpy(seen, word), "end")) report(word);
   }
 }
