@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
@@ -51,11 +52,21 @@ func (b *builder) newDescriptions() *process.Descriptions {
 	}
 }
 
+// socketSources are Sources that have more TCP sockets than they can keep open at a time.
+type socketSources interface {
+	// Socket returns the socket with an identity of the image; nil leaves it to Descriptor.
+	Socket(cookie uint64) *fdstore.File
+}
+
 // SupplyDescriptions gets the open file descriptions that lead outside the image.
 func (b *builder) SupplyDescriptions(ctx context.Context) error {
 	for i := range b.m.Descriptions {
 		d := &b.m.Descriptions[i]
 		if !fdkind.Of(d).Supplied {
+			continue
+		}
+		if from, ok := b.cfg.Sources.(socketSources); ok && d.TCP != nil && from.Socket(d.TCP.Cookie) != nil {
+			b.descs.LendFile(i+1, from.Socket(d.TCP.Cookie))
 			continue
 		}
 		if b.cfg.Sources == nil {

@@ -16,10 +16,10 @@ import (
 func (b *builder) openLate(ctx context.Context, p *rebuilt) error {
 	for _, fd := range p.img.FDs {
 		d := b.m.Description(fd.Desc)
-		if b.descs.FD(fd.Desc) >= 0 || !fdkind.IsLate(d) {
+		if b.descs.Has(fd.Desc) || !fdkind.IsLate(d) {
 			continue
 		}
-		if err := b.openOneLate(ctx, p, fd.Desc, d); err != nil {
+		if err := errors.Join(b.openOneLate(ctx, p, fd.Desc, d), b.descs.Trim()); err != nil {
 			return fmt.Errorf("descriptor %d: %s: %w", fd.Num, d.Path, err)
 		}
 	}

@@ -28,7 +28,11 @@ func (p *Pod) look(ctx context.Context, obs *tree.Obstacles) (err error) {
 	}()
 	procs := p.tree.List()
 	if p.cfg.Streams != nil {
-		if p.sockets, err = p.cfg.Streams.Scan(ctx, streamProcesses(procs)); err != nil {
+		scan := p.cfg.Streams.Scan
+		if p.state.Phase == Stopped {
+			scan = p.cfg.Streams.ScanForRestore
+		}
+		if p.sockets, err = scan(ctx, streamProcesses(procs)); err != nil {
 			return err
 		}
 		for _, o := range p.sockets.Obstacles() {

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/state/bulk"
 	"github.com/lampause/lampause/job"
@@ -203,10 +204,10 @@ func (p *Pod) reconnect(ctx context.Context, snap *keptEpoch, generation uint64)
 	if p.sockets = nil; err != nil { // Restored closes it
 		return err
 	}
-	fresh := map[uint64]int{}
+	fresh := map[uint64]*fdstore.File{}
 	for i, now := range p.back.Record().Ends {
 		if was := rec.Ends[i].TCP.Cookie; was != now.TCP.Cookie {
-			fresh[was], _ = p.back.Socket(was)
+			fresh[was] = p.back.Socket(was)
 		}
 	}
 	if len(fresh) == 0 {

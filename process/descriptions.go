@@ -12,13 +12,14 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/job"
 )
 
 // Descriptions are the open file descriptions of an image while they are being restored, and the
-// descriptors that refer to them in the processes. We hold a descriptor for each: a duplicate of a
+// descriptors that refer to them in the processes. We hold each, in a fdstore.Store: a duplicate of a
 // surviving one (Keep), one from outside (Lend), or a newly made one. Package restore gives
 // the order of the steps. Ids count from 1, as in images.
 type Descriptions struct {
@@ -55,52 +56,71 @@ type Descriptions struct {
 
 	mappedFiles map[string]uint64 // inode numbers by path, for restoredAsObject
 
-	fds  []int // 0: none
-	lent []bool
+	store *fdstore.Store
+	files []*fdstore.File // by index of Want
+	lent  []bool
 }
 
 // restorer returns x as the kinds see it. Callers may change the fields of x between steps.
 func (x *Descriptions) restorer() *fdkind.Restorer {
 	return &fdkind.Restorer{
-		Held: &x.held, Sys: x.Sys, Want: x.Want, Root: x.Root, Files: x.Files, Bound: x.Bound, FD: x.FD, Keep: x.Keep, Undone: x.undone,
+		Held: &x.held, Sys: x.Sys, Want: x.Want, Root: x.Root, Files: x.Files, Bound: x.Bound, Store: x.storage(), File: x.file, Put: x.put, Undone: x.undone,
 		NowIs: x.NowIs, PID: x.PID, Note: x.Note, BindInside: x.BindInside, MakeWay: x.MakeWay, ResetLength: x.resetLength,
 	}
 }
 
 func (x *Descriptions) undone(path string) bool { return x.Undone != nil && x.Undone(path) }
 
-// FD returns our descriptor of description id, or -1 if we have none.
-func (x *Descriptions) FD(id int) int {
-	if id < 1 || id > len(x.fds) {
-		return -1
+func (x *Descriptions) storage() *fdstore.Store {
+	if x.store == nil {
+		x.store = fdstore.New(x.Sys)
 	}
-	return x.fds[id-1] - 1
+	return x.store
 }
+
+func (x *Descriptions) file(id int) *fdstore.File {
+	if id < 1 || id > len(x.files) {
+		return nil
+	}
+	return x.files[id-1]
+}
+
+func (x *Descriptions) put(id int, f *fdstore.File) {
+	if x.files == nil {
+		x.files, x.lent = make([]*fdstore.File, len(x.Want)), make([]bool, len(x.Want))
+	}
+	x.files[id-1] = f
+}
+
+// Has reports whether we have description id.
+func (x *Descriptions) Has(id int) bool { return x.file(id) != nil }
+
+// FD returns our descriptor of description id, or -1 if we have none. If there are many descriptions, the
+// number is valid until the next Trim, which the methods call that go through all of them.
+func (x *Descriptions) FD(id int) int { return x.file(id).FD() }
+
+// Trim bounds the descriptors that Keep and FD leave open. Loops over descriptions call it after each step.
+//
+// Expected errors: kernel errors with EMFILE, also if that has made FD fail.
+func (x *Descriptions) Trim() error { return x.storage().Trim() }
 
 // Keep takes ownership of descriptor fd as description id.
-func (x *Descriptions) Keep(id, fd int) {
-	if x.fds == nil {
-		x.fds, x.lent = make([]int, len(x.Want)), make([]bool, len(x.Want))
-	}
-	x.fds[id-1] = fd + 1
-}
+func (x *Descriptions) Keep(id, fd int) { x.put(id, x.storage().Keep(fd)) }
 
 // Lend is Keep for a descriptor that stays the caller's.
-func (x *Descriptions) Lend(id, fd int) {
-	x.Keep(id, fd)
+func (x *Descriptions) Lend(id, fd int) { x.LendFile(id, fdstore.Lent(fd)) }
+
+// LendFile is Lend for a file of another store.
+func (x *Descriptions) LendFile(id int, f *fdstore.File) {
+	x.put(id, f)
 	x.lent[id-1] = true
 }
 
 // Close closes our descriptors.
 func (x *Descriptions) Close() error {
-	errs := []error{x.held.Close()}
-	for i, fd := range x.fds {
-		if fd > 0 && !x.lent[i] {
-			errs = append(errs, unix.Close(fd-1))
-		}
-	}
-	x.fds, x.lent = nil, nil
-	return errors.Join(errs...)
+	err := errors.Join(x.held.Close(), x.store.Close())
+	x.store, x.files, x.lent = nil, nil, nil
+	return err
 }
 
 // errClosed means that a description is no longer open anywhere and cannot be recreated.
@@ -114,10 +134,10 @@ var errClosed = errors.New("it was closed since the epoch and cannot be made aga
 func (x *Descriptions) MakeAll(later func(d *image.Description) bool) (err error) {
 	for i := range x.Want {
 		d := &x.Want[i]
-		if x.FD(i+1) >= 0 || fdkind.Of(d).CreateAll != nil || later != nil && later(d) {
+		if x.Has(i+1) || fdkind.Of(d).CreateAll != nil || later != nil && later(d) {
 			continue
 		}
-		if err := x.Make(i + 1); err != nil {
+		if err := errors.Join(x.Make(i+1), x.Trim()); err != nil {
 			return x.named(i+1, err)
 		}
 	}
@@ -138,7 +158,7 @@ func (x *Descriptions) ResetAll(ctx context.Context) (err error) {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := x.Reset(i + 1); err != nil {
+		if err := errors.Join(x.Reset(i+1), x.Trim()); err != nil {
 			return x.named(i+1, err)
 		}
 	}
@@ -198,11 +218,12 @@ const settable = unix.O_APPEND | unix.O_NONBLOCK | unix.O_DIRECT | unix.O_NOATIM
 // Expected errors: image.ErrMismatch (a file is not as the policy wants it); those
 // of the calls.
 func (x *Descriptions) Reset(id int) error {
-	w, fd := &x.Want[id-1], x.FD(id)
+	w := &x.Want[id-1]
 	k := fdkind.Of(w)
-	if fd < 0 || k.Foreign || w.Flags&unix.O_PATH != 0 {
+	if !x.Has(id) || k.Foreign || w.Flags&unix.O_PATH != 0 {
 		return nil
 	}
+	fd := x.FD(id)
 	have, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
 	if err == nil && k.Reset != nil {
 		err = k.Reset(x.restorer(), w, fd)
@@ -219,8 +240,9 @@ func (x *Descriptions) Reset(id int) error {
 // Expected errors: image.ErrMismatch (files of two watches are one now, or a number
 // cannot be reached); those of OpenNoted and of inotify_add_watch(2).
 func (x *Descriptions) Watch() error {
+	r := x.restorer()
 	for i := range x.Want {
-		if err := x.restorer().Watch(i + 1); err != nil {
+		if err := errors.Join(r.Watch(i+1), x.Trim()); err != nil {
 			return x.named(i+1, err)
 		}
 	}

@@ -163,7 +163,7 @@ func (x *Descriptions) lock(ctx context.Context) error {
 	}
 	var differ []int
 	for i := range x.Want {
-		if x.FD(i+1) >= 0 && x.Want[i].TCP == nil && !sameLocks(had[i+1], x.Want[i].Locks) {
+		if x.Has(i+1) && x.Want[i].TCP == nil && !sameLocks(had[i+1], x.Want[i].Locks) {
 			differ = append(differ, i+1)
 		}
 	}
@@ -172,7 +172,7 @@ func (x *Descriptions) lock(ctx context.Context) error {
 			return err
 		}
 		for _, id := range differ {
-			if err := lockDescription(x.FD(id), had[id], x.Want[id-1].Locks, pass); err != nil {
+			if err := errors.Join(lockDescription(x.FD(id), had[id], x.Want[id-1].Locks, pass), x.Trim()); err != nil {
 				return x.named(id, err)
 			}
 		}

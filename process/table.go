@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -104,18 +103,22 @@ func (x *Descriptions) look(ctx context.Context, t *table) error {
 // lookAt reads descriptor num of f, which should have description id.
 func (x *Descriptions) lookAt(ctx context.Context, f *proc.Frozen, num, id int) (descriptor, error) {
 	d, err := readDescriptor(f.PID, num)
-	ours := x.FD(id)
-	if err != nil || ours < 0 {
+	if err != nil || !x.Has(id) {
 		return d, err
 	}
-	order, err := x.Sys.Kcmp(f.PID, os.Getpid(), kernel.KcmpFile, uintptr(num), uintptr(ours))
+	pid, ours := x.file(id).Where()
+	order, err := x.Sys.Kcmp(f.PID, pid, kernel.KcmpFile, uintptr(num), uintptr(ours))
 	if err != nil || order != 0 {
 		return d, err
 	}
-	if d.Desc = id; !d.CloExec {
+	if d.Desc = id; !d.CloExec || x.Want[id-1].TCP != nil {
 		return d, nil
 	}
-	flags, err := unix.FcntlInt(uintptr(ours), unix.F_GETFL, 0)
+	var flags int
+	err = x.storage().With(ctx, x.files[id-1:id], func() (err error) {
+		flags, err = unix.FcntlInt(uintptr(x.FD(id)), unix.F_GETFL, 0)
+		return err
+	})
 	if err == nil && flags&unix.O_CLOEXEC != 0 { // /proc then shows the flag for every descriptor
 		d.CloExec, err = ClosesOnExec(ctx, f, num)
 	}
@@ -140,6 +143,9 @@ func readDescriptor(pid, num int) (d descriptor, err error) {
 // changed; the call can be repeated.
 func (x *Descriptions) Install(ctx context.Context, frozen map[*image.Process]*proc.Frozen) error {
 	x.tables = nil
+	if err := x.Trim(); err != nil {
+		return err
+	}
 	for _, p := range x.Procs {
 		if f := frozen[p]; f != nil {
 			x.tables = append(x.tables, &table{f: f, want: p})
@@ -192,9 +198,12 @@ func (x *Descriptions) install(ctx context.Context, t *table) error {
 	}
 	items := make([]stream.Item, len(t.plan.install))
 	for i, fd := range t.plan.install {
-		items[i] = stream.Item{FD: fd.Num, CloExec: fd.CloExec, Socket: x.FD(fd.Desc)}
+		items[i] = stream.Item{FD: fd.Num, CloExec: fd.CloExec, File: x.file(fd.Desc)}
+		if items[i].File == nil {
+			return x.named(fd.Desc, errClosed)
+		}
 	}
-	return stream.Install(ctx, t.f, items)
+	return stream.Install(ctx, t.f, x.storage(), items)
 }
 
 // Attach restores the state that depends on the descriptors from Install: locks, leases, and the
@@ -223,7 +232,7 @@ func (x *Descriptions) Attach(ctx context.Context) error {
 		if err := b.Run(ctx); err != nil {
 			return err
 		}
-		return r.RegisterClosed(t.want, who)
+		return r.RegisterClosed(ctx, t.want, who)
 	})
 	if err != nil {
 		return err

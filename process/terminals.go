@@ -38,10 +38,10 @@ func (x *Descriptions) OpenControl(ctx context.Context, f *proc.Frozen, terminal
 			if err != nil {
 				return err
 			}
-			old := x.FD(id)
+			old := x.file(id)
 			x.Keep(id, fd)
 			delete(x.held.StandIn, id)
-			return errors.Join(unix.Close(old), x.Reset(id))
+			return errors.Join(old.Close(), x.Reset(id))
 		})
 		if err != nil {
 			return fmt.Errorf("/dev/tty: %w", err)

@@ -44,7 +44,7 @@ func (x *Descriptions) Verify(ctx context.Context) (left []Left, err error) {
 			continue
 		}
 		list, err := x.compare(have, id)
-		if err = cmp.Or(err, ctx.Err()); err != nil {
+		if err = cmp.Or(x.Trim(), err, ctx.Err()); err != nil {
 			return nil, x.named(id, err)
 		}
 		if len(list) > 0 {
@@ -81,7 +81,7 @@ func (p *tablePlan) left() (list []Left) {
 // isOwn reports whether this package had to restore the state of description id. Package stream
 // finishes its work on TCP sockets only when they are released.
 func (x *Descriptions) isOwn(id int) bool {
-	return x.FD(id) >= 0 && !x.lent[id-1] && !fdkind.Of(&x.Want[id-1]).Foreign
+	return x.Has(id) && !x.lent[id-1] && !fdkind.Of(&x.Want[id-1]).Foreign
 }
 
 // lookAtAll returns the state of a descriptor of every description that we have, by id: one that the last
@@ -95,10 +95,10 @@ func (x *Descriptions) lookAtAll() (have []*procfs.FDInfo, err error) {
 	}
 	have[0] = nil
 	for id := 1; id < len(have); id++ {
-		if have[id] != nil || x.FD(id) < 0 {
+		if have[id] != nil || !x.Has(id) {
 			continue
 		}
-		if have[id], err = procfs.ReadFDInfo(os.Getpid(), x.FD(id)); err != nil {
+		if have[id], err = procfs.ReadFDInfo(x.file(id).Where()); err != nil {
 			return nil, x.named(id, err)
 		}
 	}
@@ -159,12 +159,13 @@ func (x *Descriptions) twins(have []*procfs.FDInfo) (pairs [][2]int, err error) 
 			ids = append(ids, id)
 		}
 	}
-	pid := os.Getpid()
 	order := func(a, b int) int {
 		if c := cmp.Compare(have[a].Ino, have[b].Ino); c != 0 {
 			return c
 		}
-		c, failed := x.Sys.Kcmp(pid, pid, kernel.KcmpFile, uintptr(x.FD(a)), uintptr(x.FD(b)))
+		pidA, fdA := x.file(a).Where()
+		pidB, fdB := x.file(b).Where()
+		c, failed := x.Sys.Kcmp(pidA, pidB, kernel.KcmpFile, uintptr(fdA), uintptr(fdB))
 		if err = errors.Join(err, failed); c == 1 {
 			return -1
 		}

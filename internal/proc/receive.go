@@ -35,21 +35,27 @@ func (f *Frozen) Receive(ctx context.Context, ours []int) (theirs []int, err err
 	if err != nil {
 		return nil, err
 	}
-	for len(ours) > 0 {
+	sock, err := f.sys.DupFrom(f.PID, ends[1])
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, f.sys.Close(sock)) }()
+	for first := true; len(ours) > 0; first = false {
 		n := min(len(ours), kernel.MaxSendFDs)
-		if err := f.sendTo(ends[1], ours[:n]); err != nil {
+		if err := f.sys.SendFDs(sock, ours[:n]); err != nil {
 			return nil, err
 		}
-		got, err := f.takeFrom(ctx, ends[0], n)
+		b := f.Batch(f.Leader())
+		if first { // its number may be the last free one
+			b.Call(unix.SYS_CLOSE, uint64(ends[1]))
+		}
+		got, err := takeFrom(ctx, b, ends[0], n, n == len(ours))
 		if err != nil {
 			return nil, err
 		}
 		theirs, ours = append(theirs, got...), ours[n:]
 	}
-	b := f.Batch(f.Leader())
-	b.Call(unix.SYS_CLOSE, uint64(ends[0]))
-	b.Call(unix.SYS_CLOSE, uint64(ends[1]))
-	return theirs, b.Run(ctx)
+	return theirs, nil
 }
 
 // CloseOthers closes the descriptors of the process that are not in keep.
@@ -97,25 +103,18 @@ func (b *Batch) ints(at uint64, n int) ([]int, error) {
 	return v, nil
 }
 
-// sendTo sends descriptors of ours to the process through its socket end.
-func (f *Frozen) sendTo(end int, fds []int) (err error) {
-	sock, err := f.sys.DupFrom(f.PID, end)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.sys.SendFDs(sock, fds), f.sys.Close(sock))
-}
-
-// takeFrom has the process receive n descriptors.
-func (f *Frozen) takeFrom(ctx context.Context, end, n int) ([]int, error) {
+// takeFrom has the process receive n descriptors, after the calls of b. After the last ones it closes its end.
+func takeFrom(ctx context.Context, b *Batch, end, n int, last bool) ([]int, error) {
 	const header = 16 // struct cmsghdr
-	b := f.Batch(f.Leader())
 	iov := b.Words(b.Alloc(8), 1)
 	size := (header + 4*n + 7) &^ 7
 	control := b.Alloc(size)
 	// struct msghdr: name, namelen, iov, iovlen, control, controllen, flags
 	msg := b.Words(0, 0, iov, 1, control, uint64(size), 0) //nolint:gosec // a small size
 	b.Call(unix.SYS_RECVMSG, uint64(end), msg, unix.MSG_CMSG_CLOEXEC|unix.MSG_DONTWAIT)
+	if last {
+		b.Call(unix.SYS_CLOSE, uint64(end))
+	}
 	if err := b.Run(ctx); err != nil {
 		return nil, err
 	}

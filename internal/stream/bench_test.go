@@ -1,9 +1,12 @@
 package stream
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -83,4 +86,59 @@ func BenchmarkRestore(b *testing.B) {
 			perEnd(b, benchConns)
 		})
 	}
+}
+
+// BenchmarkFullNode has many idle connections, as when all ranks talk to each other. It reports processor time and
+// kernel calls on sockets for each end.
+func BenchmarkFullNode(b *testing.B) {
+	const pairs = 1024
+	s := newStage(b)
+	l := s.listener()
+	for range pairs {
+		s.pair(l)
+	}
+	var calls atomic.Int64
+	st := s.streams(func(string, int) unix.Errno { calls.Add(1); return 0 })
+	rec, err := s.capture(st)
+	must(b, err)
+	measure := func(name string, step func() error) {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			calls.Store(0)
+			begin := processorTime(b)
+			for b.Loop() {
+				must(b, step())
+			}
+			ends := float64(b.N * 2 * pairs)
+			b.ReportMetric(float64((processorTime(b)-begin).Microseconds())/ends, "cpu-us/end")
+			b.ReportMetric(float64(calls.Load())/ends, "calls/end")
+		})
+	}
+	gen := uint64(0)
+	measure("checkpoint", func() error {
+		_, err := s.capture(st)
+		return err
+	})
+	measure("rollback", func() error {
+		gen++
+		return s.back(st, rec, gen)
+	})
+	for fd := range s.open {
+		must(b, s.sys.SetSockLinger(fd, true, 0))
+		s.close(fd)
+	}
+	measure("restart", func() error {
+		gen++
+		r, err := st.Restore(b.Context(), rec, nil, gen)
+		if err != nil {
+			return err
+		}
+		return errors.Join(r.Release(b.Context()), r.Close(), st.Forget())
+	})
+}
+
+func processorTime(b *testing.B) time.Duration {
+	var u unix.Rusage
+	must(b, unix.Getrusage(unix.RUSAGE_SELF, &u))
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

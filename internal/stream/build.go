@@ -45,7 +45,7 @@ func (k *socket) build() error {
 		return err
 	}
 	if agreed := k.handshake(); len(agreed) > 0 { // a socket that a recovery has reset has none
-		if err := k.sys.SetTCPOptions(k.fd, agreed); err != nil {
+		if err := k.sys.SetTCPOptions(k.fd(), agreed); err != nil {
 			return err
 		}
 	}
@@ -57,12 +57,7 @@ func (k *socket) build() error {
 
 // prepare sets what must be known before connecting.
 func (k *socket) prepare() error {
-	if k.fresh {
-		if err := k.sys.TCPDropAll(k.fd); err != nil {
-			return err
-		}
-	}
-	if err := k.sys.TCPRepair(k.fd); err != nil {
+	if err := k.sys.TCPRepair(k.fd()); err != nil {
 		return err
 	}
 	if err := k.common(); err != nil {
@@ -84,7 +79,7 @@ func (k *socket) prepare() error {
 
 // common sets flags and options that all kinds of sockets have.
 func (k *socket) common() error {
-	if err := k.sys.SetFileFlags(k.fd, k.flags); err != nil {
+	if err := k.sys.SetFileFlags(k.fd(), k.flags); err != nil {
 		return err
 	}
 	if err := k.options().Write(k.want.SocketOptions); err != nil {
@@ -93,10 +88,10 @@ func (k *socket) common() error {
 	if k.want.Congestion == "" {
 		return nil
 	}
-	if have, err := k.sys.SockString(k.fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION); err == nil && have == k.want.Congestion {
+	if have, err := k.sys.SockString(k.fd(), unix.IPPROTO_TCP, unix.TCP_CONGESTION); err == nil && have == k.want.Congestion {
 		return nil
 	}
-	return k.sys.SetSockString(k.fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, k.want.Congestion)
+	return k.sys.SetSockString(k.fd(), unix.IPPROTO_TCP, unix.TCP_CONGESTION, k.want.Congestion)
 }
 
 // buildClosed brings back a socket that was not connected. One that was bound
@@ -113,10 +108,10 @@ func (k *socket) setSeqs(send, recv uint32) error {
 		queue int
 		seq   uint32
 	}{{kernel.QueueSend, send}, {kernel.QueueRecv, recv}} {
-		if err := k.sys.TCPQueue(k.fd, q.queue); err != nil {
+		if err := k.sys.TCPQueue(k.fd(), q.queue); err != nil {
 			return err
 		}
-		if err := k.sys.SetTCPSeq(k.fd, q.seq); err != nil {
+		if err := k.sys.SetTCPSeq(k.fd(), q.seq); err != nil {
 			return err
 		}
 	}
@@ -126,7 +121,7 @@ func (k *socket) setSeqs(send, recv uint32) error {
 // bind gives the socket its address. A socket that the program had bound
 // itself still has its port.
 func (k *socket) bind() error {
-	err := k.sys.Bind(k.fd, kernel.Sockaddr(k.want.Family, k.local))
+	err := k.sys.Bind(k.fd(), kernel.Sockaddr(k.want.Family, k.local))
 	if !errors.Is(err, unix.EINVAL) {
 		return err
 	}
@@ -135,7 +130,7 @@ func (k *socket) bind() error {
 
 // verifyLocal compares the address of the socket with the one it should have.
 func (k *socket) verifyLocal(whole bool) error {
-	have, err := kernel.AddrOf(k.sys.SockName(k.fd))
+	have, err := kernel.AddrOf(k.sys.SockName(k.fd()))
 	if err != nil {
 		return err
 	}
@@ -148,22 +143,22 @@ func (k *socket) verifyLocal(whole bool) error {
 // filter admits only segments of the restored connection; none at all when the other end is gone.
 func (k *socket) filter(next uint32) error {
 	if k.want.PeerGone {
-		return k.sys.TCPDropAll(k.fd)
+		return k.sys.TCPDropAll(k.fd())
 	}
-	return k.sys.TCPAccept(k.fd, next-1, filterSpan) // a window probe is one below next
+	return k.sys.TCPAccept(k.fd(), next-1, filterSpan) // a window probe is one below next
 }
 
 // connect connects in repair mode. If a closed connection still occupies the same addresses, it is
 // destroyed first.
 func (k *socket) connect() error {
-	err := k.sys.Connect(k.fd, kernel.Sockaddr(k.want.Family, k.remote))
+	err := k.sys.Connect(k.fd(), kernel.Sockaddr(k.want.Family, k.remote))
 	for try := 1; errors.Is(err, unix.EADDRNOTAVAIL) && try < k.connectTries(); try++ {
 		if k.over() {
 			k.remote = netip.AddrPortFrom(k.remote.Addr(), k.remote.Port()%standIns+1)
 		} else if gone := k.sys.TCPDestroy(k.netns, tuple(k.want.Family, k.local, k.remote)); gone != nil {
 			return errors.Join(err, gone)
 		}
-		err = k.sys.Connect(k.fd, kernel.Sockaddr(k.want.Family, k.remote))
+		err = k.sys.Connect(k.fd(), kernel.Sockaddr(k.want.Family, k.remote))
 	}
 	if err != nil {
 		return err
@@ -199,11 +194,11 @@ func (k *socket) handshake() []kernel.TCPOption {
 
 // pushRecv puts the unread bytes into the receive queue.
 func (k *socket) pushRecv() error {
-	if err := k.sys.TCPQueue(k.fd, kernel.QueueRecv); err != nil {
+	if err := k.sys.TCPQueue(k.fd(), kernel.QueueRecv); err != nil {
 		return err
 	}
 	for b := k.want.Recv; len(b) > 0; {
-		n, err := k.sys.Send(k.fd, b)
+		n, err := k.sys.Send(k.fd(), b)
 		if err == nil && n == 0 || errors.Is(err, unix.ENOMEM) || errors.Is(err, unix.ENOBUFS) {
 			return fmt.Errorf("no room for %d unread bytes in the receive buffer or in the system's memory for TCP: %w",
 				len(k.want.Recv), unix.ENOBUFS)
@@ -215,7 +210,7 @@ func (k *socket) pushRecv() error {
 	}
 	// Leave no queue chosen: with the send queue chosen, what an acknowledgement
 	// makes the kernel send would be counted as sent and not go out.
-	return k.sys.TCPQueue(k.fd, kernel.QueueNone)
+	return k.sys.TCPQueue(k.fd(), kernel.QueueNone)
 }
 
 // setWindow makes both directions usable at once, without a probe.
@@ -231,7 +226,7 @@ func (k *socket) setWindow(next uint32) error {
 	if k.want.Options[sockopt.BufLock]&unix.SOCK_RCVBUF_LOCK != 0 {
 		recv = min(recv, uint32(max(k.want.Options[sockopt.RcvBuf], 0))/2)
 	}
-	return k.sys.SetTCPWindow(k.fd, kernel.TCPWindow{
+	return k.sys.SetTCPWindow(k.fd(), kernel.TCPWindow{
 		SndWl1: next, SndWnd: send, MaxWindow: send, RcvWnd: recv, RcvWup: next,
 	})
 }
@@ -240,33 +235,33 @@ func (k *socket) setWindow(next uint32) error {
 // arrived after the epoch and are dropped.
 func (k *socket) listen() error {
 	if !k.fresh {
-		if err := flush(k.sys, k.fd); err != nil {
+		if err := flush(k.sys, k.fd()); err != nil {
 			return err
 		}
 		return k.finishListener()
 	}
 	// Under repair any port can be bound. Otherwise SO_REUSEADDR must be set on
 	// all sockets that use the port, which is so while they are under repair.
-	if err := k.sys.TCPRepair(k.fd); err != nil {
+	if err := k.sys.TCPRepair(k.fd()); err != nil {
 		return err
 	}
 	if err := k.common(); err != nil {
 		return err
 	}
-	if err := k.sys.Bind(k.fd, kernel.Sockaddr(k.want.Family, k.local)); err != nil {
+	if err := k.sys.Bind(k.fd(), kernel.Sockaddr(k.want.Family, k.local)); err != nil {
 		return err
 	}
-	if err := leaveRepair(k.sys, k.fd, false, 1); err != nil {
+	if err := leaveRepair(k.sys, k.fd(), false, 1); err != nil {
 		return err
 	}
-	if err := k.sys.Listen(k.fd, k.want.Backlog); err != nil {
+	if err := k.sys.Listen(k.fd(), k.want.Backlog); err != nil {
 		return err
 	}
 	return k.finishListener()
 }
 
 func (k *socket) finishListener() error {
-	if err := k.sys.SetSockInt(k.fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, k.want.Options[sockopt.ReuseAddr]); err != nil {
+	if err := k.sys.SetSockInt(k.fd(), unix.SOL_SOCKET, unix.SO_REUSEADDR, k.want.Options[sockopt.ReuseAddr]); err != nil {
 		return err
 	}
 	k.released = true
@@ -274,12 +269,12 @@ func (k *socket) finishListener() error {
 		if err := k.common(); err != nil {
 			return err
 		}
-		if err := k.sys.Listen(k.fd, k.want.Backlog); err != nil { // sets the backlog only
+		if err := k.sys.Listen(k.fd(), k.want.Backlog); err != nil { // sets the backlog only
 			return err
 		}
 	}
 	if n := k.want.Options[sockopt.FastOpen]; n > 0 {
-		if err := k.sys.SetSockInt(k.fd, unix.IPPROTO_TCP, unix.TCP_FASTOPEN, n); err != nil {
+		if err := k.sys.SetSockInt(k.fd(), unix.IPPROTO_TCP, unix.TCP_FASTOPEN, n); err != nil {
 			return err
 		}
 	}
@@ -303,12 +298,12 @@ func (k *socket) lockBuffers() error {
 		return nil
 	}
 	if lock&unix.SOCK_SNDBUF_LOCK != 0 {
-		if err := setBuffer(k.sys, k.fd, unix.SO_SNDBUF, unix.SO_SNDBUFFORCE, k.want.Options[sockopt.SndBuf]); err != nil {
+		if err := setBuffer(k.sys, k.fd(), unix.SO_SNDBUF, unix.SO_SNDBUFFORCE, k.want.Options[sockopt.SndBuf]); err != nil {
 			return err
 		}
 	}
 	if lock&unix.SOCK_RCVBUF_LOCK != 0 {
-		if err := setBuffer(k.sys, k.fd, unix.SO_RCVBUF, unix.SO_RCVBUFFORCE, k.want.Options[sockopt.RcvBuf]); err != nil {
+		if err := setBuffer(k.sys, k.fd(), unix.SO_RCVBUF, unix.SO_RCVBUFFORCE, k.want.Options[sockopt.RcvBuf]); err != nil {
 			return err
 		}
 	}

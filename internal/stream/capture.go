@@ -70,8 +70,7 @@ func (set *Set) CaptureRecv(ctx context.Context) error {
 var errEnded = errors.New("connection ended meanwhile")
 
 func (set *Set) capture(ctx context.Context, what string, one func(*end) error) error {
-	return each(ctx, len(set.ends), grainQuick, func(i int) error {
-		e := set.ends[i]
+	return each(ctx, set.files, set.ends, grainQuick, func(e *end) error {
 		err := one(e)
 		if errors.Is(err, errEnded) {
 			err = e.end()
@@ -86,11 +85,11 @@ func (set *Set) capture(ctx context.Context, what string, one func(*end) error) 
 // underRepair runs fn in repair mode with a queue chosen, and leaves repair mode
 // again also after an error.
 func (e *end) underRepair(queue int, fn func() error) (err error) {
-	if err := e.sys.TCPRepair(e.fd); err != nil {
+	if err := e.sys.TCPRepair(e.fd()); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, leaveRepair(e.sys, e.fd, false, e.tcp.Options[sockopt.ReuseAddr])) }()
-	if err := e.sys.TCPQueue(e.fd, queue); err != nil {
+	defer func() { err = errors.Join(err, leaveRepair(e.sys, e.fd(), false, e.tcp.Options[sockopt.ReuseAddr])) }()
+	if err := e.sys.TCPQueue(e.fd(), queue); err != nil {
 		return err
 	}
 	return fn()
@@ -130,7 +129,7 @@ func (e *end) captureSend() error {
 		if e.tcp.State == stateClose {
 			return errEnded
 		}
-		seq, err := e.sys.TCPSeq(e.fd)
+		seq, err := e.sys.TCPSeq(e.fd())
 		if err != nil {
 			return err
 		}
@@ -150,24 +149,24 @@ func (e *end) captureSend() error {
 
 // captureLimits reads what the handshake agreed on.
 func (e *end) captureLimits() error {
-	mss, err := e.sys.SockInt(e.fd, unix.IPPROTO_TCP, unix.TCP_MAXSEG) // the clamp, under repair
+	mss, err := e.sys.SockInt(e.fd(), unix.IPPROTO_TCP, unix.TCP_MAXSEG) // the clamp, under repair
 	if err != nil {
 		return err
 	}
-	w, err := e.sys.TCPWindow(e.fd)
+	w, err := e.sys.TCPWindow(e.fd())
 	e.tcp.MSS, e.tcp.MaxWindow = uint32(mss), w.MaxWindow
 	return err
 }
 
 // peekSend returns a copy of the send queue. It can only shrink meanwhile.
 func (e *end) peekSend() ([]byte, error) {
-	n, err := e.sys.SockIoctl(e.fd, unix.SIOCOUTQ)
+	n, err := e.sys.SockIoctl(e.fd(), unix.SIOCOUTQ)
 	if err != nil || n == 0 {
 		return nil, err
 	}
 	for size := n + segmentSlack; size <= maxQueue; size *= 2 {
 		buf := make([]byte, size)
-		n, err := e.sys.Peek(e.fd, buf, 0)
+		n, err := e.sys.Peek(e.fd(), buf, 0)
 		if errors.Is(err, unix.EFAULT) {
 			continue // more acknowledged bytes in front than expected
 		}
@@ -191,7 +190,7 @@ func (e *end) captureRecv() error {
 		var buf []byte
 		if n > 0 {
 			buf = make([]byte, n)
-			if n, err = e.sys.Peek(e.fd, buf, 0); err != nil {
+			if n, err = e.sys.Peek(e.fd(), buf, 0); err != nil {
 				return err
 			}
 		}
@@ -208,9 +207,9 @@ func (e *end) captureRecv() error {
 // Precondition: the receive queue is chosen, unless e is promoted.
 func (e *end) rcvNxt() (uint32, error) {
 	if e.promoted == nil {
-		return e.sys.TCPSeq(e.fd)
+		return e.sys.TCPSeq(e.fd())
 	}
-	info, err := e.sys.TCPInfo(e.fd)
+	info, err := e.sys.TCPInfo(e.fd())
 	return uint32(info.Received) - e.promoted.received, err
 }
 
@@ -227,13 +226,13 @@ func (e *end) recvRange() (start uint32, n int, err error) {
 		if err := e.describeState(); err != nil {
 			return 0, 0, err
 		}
-		if n, err = e.sys.SockIoctl(e.fd, unix.SIOCINQ); err != nil {
+		if n, err = e.sys.SockIoctl(e.fd(), unix.SIOCINQ); err != nil {
 			return 0, 0, err
 		}
 		if n < 0 || n > maxQueue {
 			return 0, 0, fmt.Errorf("receive queue of %d bytes", n)
 		}
-		ready, err := e.sys.Poll(e.fd, unix.POLLRDHUP, 0)
+		ready, err := e.sys.Poll(e.fd(), unix.POLLRDHUP, 0)
 		if err != nil {
 			return 0, 0, err
 		}
@@ -268,7 +267,7 @@ func (e *end) end() error {
 // captureOver copies the unread bytes of a connection that has ended in both directions. They cannot
 // change any more.
 func (e *end) captureOver() error {
-	n, err := e.sys.SockIoctl(e.fd, unix.SIOCINQ)
+	n, err := e.sys.SockIoctl(e.fd(), unix.SIOCINQ)
 	if err != nil {
 		return err
 	}
@@ -277,7 +276,7 @@ func (e *end) captureOver() error {
 	}
 	buf := make([]byte, n)
 	if n > 0 {
-		if n, err = e.sys.Peek(e.fd, buf, 0); err != nil {
+		if n, err = e.sys.Peek(e.fd(), buf, 0); err != nil {
 			return err
 		}
 	}

@@ -45,14 +45,14 @@ func (t *promotions) choose(set *Set) {
 			}
 			below[s.PID] = limit
 		}
-		e.pinned = s.FD >= below[s.PID] || t.only != nil && !t.introduced(e)
+		e.pinned = s.FD >= below[s.PID] || e.greeting
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	// A promoted connection takes two more descriptors of ours. Half of all stay free for later
-	// connections, images and recoveries.
+	// A promoted connection takes two descriptors of ours, and a third while it is settled. Half of all
+	// stay free for images and recoveries.
 	free, limit := freeFDs(os.Getpid())
-	more := min((free-limit/2)/2, t.most-len(t.byCookie))
+	more := min((free-limit/2)/3, t.most-len(t.byCookie))
 	for _, e := range set.ends {
 		if e.promoted != nil || t.roomFor(e) == 0 {
 			continue
@@ -66,12 +66,17 @@ func (t *promotions) choose(set *Set) {
 // greetingMost bounds the first message on a connection of an MPI library, in bytes.
 const greetingMost = 256
 
+// awaitsGreeting reports whether an end could be promoted, but has to be introduced first.
+func (t *promotions) awaitsGreeting(e *end) bool {
+	return t != nil && t.only != nil && e.promoted == nil && t.roomFor(e) > 0 && !t.introduced(e)
+}
+
 // introduced reports whether an end has written something, or read more than a greeting. Before that, Open MPI
 // may still ask for the peer's address, and would drop a connection that comes from a host.
 func (t *promotions) introduced(e *end) bool {
-	info, err1 := t.sys.TCPInfo(e.fd)
-	unsent, err2 := t.sys.SockIoctl(e.fd, unix.SIOCOUTQ)
-	unread, err3 := t.sys.SockIoctl(e.fd, unix.SIOCINQ)
+	info, err1 := t.sys.TCPInfo(e.fd())
+	unsent, err2 := t.sys.SockIoctl(e.fd(), unix.SIOCOUTQ)
+	unread, err3 := t.sys.SockIoctl(e.fd(), unix.SIOCINQ)
 	const syn = 1 // may count as acknowledged
 	return errors.Join(err1, err2, err3) == nil && (info.Acked > syn || unsent > 0 || info.Received > uint64(unread)+greetingMost)
 }

@@ -154,8 +154,8 @@ func (s *stage) anew(st *Streams, rec *Record, old ...int) (a, b, c int) {
 	must(s.t, err)
 	got := []int{-1, -1, -1}
 	for i, k := range cookies {
-		fd, ok := r.Socket(k)
-		if !ok {
+		fd := r.Socket(k).FD()
+		if fd < 0 {
 			s.t.Fatalf("no socket %d", k)
 		}
 		got[i], err = unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
@@ -316,7 +316,7 @@ func TestReset(t *testing.T) {
 	if r.Record().Find(cookie) != nil {
 		t.Error("the new record has the identity of the closed socket")
 	}
-	must(t, unix.Dup3(items[0].Socket, b, unix.O_CLOEXEC))
+	must(t, unix.Dup3(items[0].File.FD(), b, unix.O_CLOEXEC))
 	must(t, r.Release(ctx))
 	must(t, r.Close())
 	s.write(a, "three")

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/job"
 )
 
@@ -103,16 +104,16 @@ func settleAll(t testing.TB, ps []*party, peers map[job.PodIndex][]Mark) (recs [
 }
 
 // replacer does for a party what package pause does.
-func (p *party) replacer() func(context.Context, map[uint64]int) error {
+func (p *party) replacer() func(context.Context, map[uint64]*fdstore.File) error {
 	epolls := p.epolls()
-	return func(ctx context.Context, sockets map[uint64]int) error {
+	return func(ctx context.Context, sockets map[uint64]*fdstore.File) error {
 		var items []Item
 		for _, s := range p.live.Slots() {
-			if fd, ok := sockets[s.Cookie]; ok {
-				items = append(items, Item{FD: s.FD, CloExec: s.CloExec, Socket: fd, Epoll: epolls[s.FD]})
+			if file, ok := sockets[s.Cookie]; ok {
+				items = append(items, Item{FD: s.FD, CloExec: closesOnExec(p.pid(), s.FD), File: file, Epoll: epolls[s.FD]})
 			}
 		}
-		return Install(ctx, p.fz, items)
+		return Install(ctx, p.fz, fdstore.New(nil), items)
 	}
 }
 
@@ -140,7 +141,7 @@ func idlePair(t *testing.T, room int, hook kernel.Hook) ([]*party, *labHosts) {
 		waitHeld(t, prog)
 		prog.freeze()
 		fd := []int{near, far}[i]
-		must(t, errors.Join(Install(testCtx(t), prog.fz, []Item{{FD: heldAt, Socket: fd}}), unix.Close(fd)))
+		must(t, errors.Join(Install(testCtx(t), prog.fz, fdstore.New(nil), []Item{{FD: heldAt, File: fdstore.Lent(fd)}}), unix.Close(fd)))
 		ps = append(ps, &party{program: prog, pod: job.PodIndex(i), s: ns.streams(t, hook), soul: &soul{}})
 		hook = nil // of the first one
 	}

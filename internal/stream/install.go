@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"os"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
@@ -19,7 +21,7 @@ import (
 type Item struct {
 	FD      int // its number there; whatever it was before is replaced
 	CloExec bool
-	Socket  int // our duplicate of the socket; stays ours
+	File    *fdstore.File // stays ours
 
 	// Epoll are the registrations that the new descriptor gets. Those that the
 	// number had before are removed in any case.
@@ -40,134 +42,172 @@ type Registration struct {
 // process has that open. It is therefore removed before the number is given to
 // another socket, and made anew afterwards.
 //
-// Precondition: sockets of items belong to the caller; item numbers differ.
+// It needs one descriptor number below the hard limit of the process that no item and no other file has.
+// files bounds what we borrow meanwhile.
+//
+// Precondition: item numbers differ.
 // Expected errors: those of proc.Frozen.Receive; EBADF (the epoll descriptor of a
 // registration does not exist). The descriptors are then partly replaced; the call
 // can be repeated.
-func Install(ctx context.Context, f *proc.Frozen, items []Item) error {
+func Install(ctx context.Context, f *proc.Frozen, files *fdstore.Store, items []Item) error {
+	if len(items) == 0 {
+		return nil
+	}
+	in := &installer{f: f, files: files, open: map[int]bool{}}
+	if err := in.run(ctx, items); err != nil {
+		return fmt.Errorf("stream: install %d descriptors in process %d: %w", len(items), f.PID, err)
+	}
+	return nil
+}
+
+// installer gives a process descriptors. Numbers are those of the process.
+type installer struct {
+	f     *proc.Frozen
+	files *fdstore.Store
+	open  map[int]bool // its descriptors, without those on their way
+	limit int
+	free  int // numbers below limit
+}
+
+func (in *installer) run(ctx context.Context, items []Item) (err error) {
+	had, err := procfs.FDs(in.f.PID)
+	if err != nil {
+		return err
+	}
+	limit, lower := liftLimit(in.f.PID)
+	defer func() { err = errors.Join(err, lower()) }()
+	in.limit, in.free = limit, limit
+	for _, fd := range had {
+		in.mark(fd, true)
+	}
+	if err := in.unregister(ctx, had, items); err != nil {
+		return err
+	}
 	for len(items) > 0 {
-		free, _ := freeFDs(f.PID) // two carry the others, each of which may have to step aside
-		n := min(len(items), kernel.MaxSendFDs, max((free-2)/2, 1))
-		in := &installer{f: f, items: items[:n]}
-		if err := in.run(ctx); err != nil {
-			return fmt.Errorf("stream: install %d descriptors in process %d: %w", n, f.PID, err)
+		n := min(len(items), in.files.Batch(), max(in.free/2, 1)) // each may have to step aside
+		if err := in.give(ctx, items[:n]); err != nil {
+			for _, it := range items[:n] {
+				in.mark(it.FD, true)
+			}
+			return errors.Join(err, in.f.CloseOthers(ctx, slices.Collect(maps.Keys(in.open))))
 		}
 		items = items[n:]
 	}
 	return nil
 }
 
-// installer gives a process some descriptors. Numbers are those of the process.
-type installer struct {
-	f     *proc.Frozen
-	items []Item
-	got   []int // as received
-	had   []int // its descriptors before
+// liftLimit raises the soft limit of descriptors of a process to the hard one, if we may, until lower is called.
+func liftLimit(pid int) (limit int, lower func() error) {
+	was := unix.Rlimit{Cur: math.MaxInt32, Max: math.MaxInt32}
+	if unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &was) != nil || was.Cur == was.Max ||
+		unix.Prlimit(pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: was.Max, Max: was.Max}, nil) != nil {
+		return int(min(was.Cur, math.MaxInt32)), func() error { return nil }
+	}
+	return int(min(was.Max, math.MaxInt32)), func() error { return unix.Prlimit(pid, unix.RLIMIT_NOFILE, &was, nil) }
 }
 
-func (in *installer) run(ctx context.Context) (err error) {
-	if in.had, err = procfs.FDs(in.f.PID); err != nil {
-		return err
+// mark notes whether a number is open.
+func (in *installer) mark(fd int, open bool) {
+	change := 0
+	switch was := in.open[fd]; {
+	case open && !was:
+		in.open[fd], change = true, -1
+	case was && !open:
+		delete(in.open, fd)
+		change = 1
 	}
-	ours := make([]int, len(in.items))
-	for i, it := range in.items {
-		ours[i] = it.Socket
+	if fd < in.limit {
+		in.free += change
 	}
-	if in.got, err = in.f.Receive(ctx, ours); err != nil {
-		return err
-	}
-	defer func() { // also those that stepAside moved
-		keep := in.had
-		for _, it := range in.items {
-			keep = append(keep, it.FD)
-		}
-		err = errors.Join(err, in.f.CloseOthers(ctx, keep))
-	}()
-	if err := in.stepAside(ctx); err != nil {
-		return err
-	}
-	return in.place(ctx)
 }
 
-// stepAside moves the received descriptors off the numbers that items want.
-func (in *installer) stepAside(ctx context.Context) error {
-	wanted := map[int]bool{}
-	for _, it := range in.items {
-		wanted[it.FD] = true
-	}
-	var slots []*int
-	for i := range in.got {
-		if wanted[in.got[i]] {
-			slots = append(slots, &in.got[i])
-		}
-	}
-	if len(slots) == 0 {
+// unregister removes the epoll entries that the numbers of items have now.
+func (in *installer) unregister(ctx context.Context, had []int, items []Item) error {
+	if !slices.ContainsFunc(items, func(it Item) bool { return in.open[it.FD] }) {
 		return nil
 	}
-	open, err := procfs.FDs(in.f.PID)
-	if err != nil {
-		return err
-	}
-	taken := maps.Clone(wanted)
-	for _, n := range open {
-		taken[n] = true
-	}
-	b := in.f.Batch(in.f.Leader())
-	calls := make([]*proc.Call, len(slots))
-	for i, to := 0, 0; i < len(slots); to++ { // to the lowest free numbers: there may be no room above the others
-		if !taken[to] {
-			calls[i] = b.Call(unix.SYS_FCNTL, uint64(*slots[i]), unix.F_DUPFD_CLOEXEC, uint64(to))
-			i++
-		}
-	}
-	if err := b.Run(ctx); err != nil {
-		return err
-	}
-	// The old numbers are left open: each is about to be replaced.
-	for i, p := range slots {
-		*p = int(calls[i].Ret)
-	}
-	return nil
-}
-
-// place puts every socket at its number and into its epoll sets.
-func (in *installer) place(ctx context.Context) error {
-	old, err := registrations(in.f.PID)
+	old, err := registrations(in.f.PID, had)
 	if err != nil {
 		return err
 	}
 	b := in.f.Batch(in.f.Leader())
-	for _, it := range in.items {
+	for _, it := range items {
 		for _, ep := range old[it.FD] {
 			// ENOENT: the entry is of another file that had this number.
 			b.Call(unix.SYS_EPOLL_CTL, uint64(ep), unix.EPOLL_CTL_DEL, uint64(it.FD), 0)
 		}
 	}
-	if err := b.RunAll(ctx); err != nil {
+	return b.RunAll(ctx)
+}
+
+// give installs one batch.
+func (in *installer) give(ctx context.Context, items []Item) error {
+	const needed = 2 // one carries the other
+	if fd := items[0].FD; in.free < needed && in.open[fd] {
+		if err := in.f.Inject(ctx, unix.SYS_CLOSE, uint64(fd)); err != nil {
+			return err
+		}
+		in.mark(fd, false)
+	}
+	files := make([]*fdstore.File, len(items))
+	for i, it := range items {
+		files[i] = it.File
+	}
+	var got []int
+	err := in.files.With(ctx, files, func() (err error) {
+		ours := make([]int, len(files))
+		for i, f := range files {
+			ours[i] = f.FD()
+		}
+		got, err = in.f.Receive(ctx, ours)
+		return err
+	})
+	if err != nil {
 		return err
 	}
-	b = in.f.Batch(in.f.Leader())
-	for i, it := range in.items {
+	return in.place(ctx, items, got)
+}
+
+// place moves the received descriptors to the numbers of their items, and into their epoll sets.
+func (in *installer) place(ctx context.Context, items []Item, got []int) error {
+	wanted, received := map[int]bool{}, map[int]bool{}
+	for i, it := range items {
+		wanted[it.FD], received[got[i]] = true, true
+	}
+	b, to := in.f.Batch(in.f.Leader()), 0
+	for i, fd := range got {
+		if !wanted[fd] || fd == items[i].FD {
+			continue
+		}
+		for in.open[to] || wanted[to] || received[to] { // the lowest free number: there may be no room above the others
+			to++
+		}
+		b.Call(unix.SYS_DUP3, uint64(fd), uint64(to), unix.O_CLOEXEC) // the old number is about to be replaced
+		got[i], received[to] = to, true
+	}
+	for i, it := range items {
 		flags := uint64(0)
 		if it.CloExec {
 			flags = unix.O_CLOEXEC
 		}
-		b.Call(unix.SYS_DUP3, uint64(in.got[i]), uint64(it.FD), flags)
+		if got[i] != it.FD {
+			b.Call(unix.SYS_DUP3, uint64(got[i]), uint64(it.FD), flags)
+			b.Call(unix.SYS_CLOSE, uint64(got[i]))
+		} else if !it.CloExec {
+			b.Call(unix.SYS_FCNTL, uint64(it.FD), unix.F_SETFD, 0)
+		}
 		for _, r := range it.Epoll {
 			ev := arch.EpollEvent(r.Events, r.Data)
 			b.Call(unix.SYS_EPOLL_CTL, uint64(r.EpollFD), unix.EPOLL_CTL_ADD, uint64(it.FD), b.Bytes(ev))
 		}
+		in.mark(it.FD, true)
 	}
 	return b.Run(ctx)
 }
 
 // registrations returns, for every descriptor number, the epoll descriptors of
 // the process that have an entry of that number.
-func registrations(pid int) (map[int][]int, error) {
-	fds, err := procfs.FDs(pid)
-	if err != nil {
-		return nil, err
-	}
+func registrations(pid int, fds []int) (map[int][]int, error) {
 	regs := map[int][]int{}
 	for _, ep := range fds {
 		link, err := os.Readlink(procfs.FDPath(pid, ep))

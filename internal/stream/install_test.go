@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -31,6 +32,12 @@ func disown(rec *Record) *Record {
 	return out
 }
 
+// closesOnExec reports whether a descriptor is open and has FD_CLOEXEC.
+func closesOnExec(pid, fd int) bool {
+	info, err := procfs.ReadFDInfo(pid, fd)
+	return err == nil && info.Flags&unix.O_CLOEXEC != 0
+}
+
 // lacking returns what must be installed in a process so that its descriptors are those
 // of want: those that, at the inventory, did not stand for the socket that was put back.
 func (r *Restored) lacking(pid int, want []Slot) ([]Item, error) {
@@ -43,7 +50,7 @@ func (r *Restored) lacking(pid int, want []Slot) ([]Item, error) {
 		if have, ok := r.live.At(pid, w.FD); ok && !k.fresh && have == k.cookie {
 			continue
 		}
-		items = append(items, Item{FD: w.FD, CloExec: w.CloExec, Socket: k.fd})
+		items = append(items, Item{FD: w.FD, CloExec: closesOnExec(pid, w.FD), File: k.file})
 	}
 	return items, nil
 }
@@ -211,11 +218,11 @@ func TestInstallFailures(t *testing.T) {
 			items[i].Epoll = p.soul.epolls[items[i].FD]
 		}
 		g.open = true
-		err = Install(testCtx(t), p.fz, items)
+		err = Install(testCtx(t), p.fz, p.back.live.files, items)
 		g.open = false
 		if err != nil {
 			errs++
-			must(t, Install(testCtx(t), p.fz, items))
+			must(t, Install(testCtx(t), p.fz, p.back.live.files, items))
 		}
 		if after := descriptors(t, p.pid()); after != before {
 			t.Fatalf("call %d failed: descriptors\n%s\nwere\n%s", n, after, before)

@@ -123,7 +123,7 @@ func (p *party) restore(gen uint64, fresh bool) {
 	for i := range items {
 		items[i].Epoll = p.soul.epolls[items[i].FD]
 	}
-	must(t, Install(ctx, p.fz, items))
+	must(t, Install(ctx, p.fz, p.back.live.files, items))
 	p.rec = p.back.Record()
 }
 

@@ -20,7 +20,7 @@ func options(sys *kernel.Sys, fd, family int, listener bool) sockopt.Socket {
 }
 
 func (k *socket) options() sockopt.Socket {
-	return options(k.sys, k.fd, k.want.Family, k.want.State == stateListen)
+	return options(k.sys, k.fd(), k.want.Family, k.want.State == stateListen)
 }
 
 // bufferSlack is what a queue needs beside the bytes: the kernel's bookkeeping
@@ -35,11 +35,11 @@ func room(n int) int { return n + n/4 + bufferSlack }
 // namespace; pods have large buffers from the start (net.ipv4.tcp_[rw]mem), so
 // that it is not needed there.
 func (k *socket) growBuffer(opt, force, size int) error {
-	have, err := k.sys.SockInt(k.fd, unix.SOL_SOCKET, opt)
+	have, err := k.sys.SockInt(k.fd(), unix.SOL_SOCKET, opt)
 	if err != nil || have >= size {
 		return err
 	}
-	err = k.sys.SetSockInt(k.fd, unix.SOL_SOCKET, force, size/2)
+	err = k.sys.SetSockInt(k.fd(), unix.SOL_SOCKET, force, size/2)
 	if !errors.Is(err, unix.EPERM) {
 		return err
 	}
@@ -49,7 +49,7 @@ func (k *socket) growBuffer(opt, force, size int) error {
 	if err != nil || limit <= have {
 		return err
 	}
-	return k.sys.SetSockInt(k.fd, unix.SOL_SOCKET, opt, size/2)
+	return k.sys.SetSockInt(k.fd(), unix.SOL_SOCKET, opt, size/2)
 }
 
 // permitted returns the buffer size that a socket gets when it asks for size.

@@ -65,7 +65,7 @@ func (e *end) peerName() (netip.AddrPort, error) {
 	if e.tcp.Family == unix.AF_INET6 {
 		size, at, length = unix.SizeofSockaddrInet6, 8, 16
 	}
-	sa, err := e.sys.SockBytes(e.fd, unix.SOL_SOCKET, unix.SO_PEERNAME, size)
+	sa, err := e.sys.SockBytes(e.fd(), unix.SOL_SOCKET, unix.SO_PEERNAME, size)
 	if errors.Is(err, unix.ENOTCONN) {
 		return netip.AddrPort{}, nil
 	}
@@ -84,7 +84,7 @@ func (e *end) leadsOutside(remote netip.AddrPort) error {
 		e.tcp.Local, e.tcp.State = e.local.String(), stateClose
 		return nil
 	}
-	ready, err := e.sys.Poll(e.fd, unix.POLLRDHUP, 0)
+	ready, err := e.sys.Poll(e.fd(), unix.POLLRDHUP, 0)
 	if err != nil {
 		return err
 	}
@@ -130,9 +130,7 @@ func (set *Set) outside() []job.Outside {
 func (set *Set) KeepOutside(rec *Record) *Record {
 	kept := map[uint64]bool{}
 	set.ends = slices.DeleteFunc(set.ends, func(e *end) bool {
-		if kept[e.tcp.Cookie] = e.external; e.external {
-			set.made = append(set.made, e.fd)
-		}
+		kept[e.tcp.Cookie] = e.external
 		return e.external
 	})
 	rest := *rec
@@ -145,7 +143,7 @@ func (e *end) resetOutside() error {
 	if !e.outside.IsValid() {
 		return nil
 	}
-	return e.sys.Disconnect(e.fd)
+	return e.sys.Disconnect(e.fd())
 }
 
 // breakOff resets a connection that had been reset at the epoch, or that the recovery must reset.
@@ -155,7 +153,7 @@ func (k *socket) breakOff() error {
 	if !k.over() || !k.want.Reset || len(k.want.Recv) > 0 {
 		return nil
 	}
-	return k.sys.Disconnect(k.fd)
+	return k.sys.Disconnect(k.fd())
 }
 
 // ResetWarning tells the user of a connection to a server outside of the job.

@@ -232,7 +232,9 @@ func (p *program) save() *soul {
 // epolls returns the registrations of every descriptor.
 func (p *program) epolls() map[int][]Registration {
 	p.t.Helper()
-	regs, err := registrations(p.pid())
+	open, err := procfs.FDs(p.pid())
+	must(p.t, err)
+	regs, err := registrations(p.pid(), open)
 	if err != nil {
 		p.t.Fatal(err)
 	}

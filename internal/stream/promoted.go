@@ -169,7 +169,7 @@ func (p *promotion) describe(t *image.TCPEnd) {
 
 // countSent is captureSend for a promoted end.
 func (e *end) countSent() error {
-	n, err := written(e.sys, e.fd)
+	n, err := written(e.sys, e.fd())
 	if err = errors.Join(err, e.describeState()); err != nil {
 		return err
 	}
@@ -222,7 +222,9 @@ func (t *promotions) follow(set *Set) error {
 	var errs []error
 	for cookie, p := range t.byCookie {
 		if e := set.byCookie[cookie]; e != nil {
-			errs = append(errs, t.guard(p, e.fd))
+			if t.guarding && p.guard < 0 {
+				errs = append(errs, t.guard(p, e.fd()), set.files.Trim())
+			}
 		} else if p.guard < 0 {
 			errs = append(errs, t.drop(&p.place))
 			delete(t.byCookie, cookie)
@@ -323,8 +325,9 @@ func (s *Streams) Closed() (cookies []uint64) {
 
 // LetGo drops the guards of connections that Closed has listed, so that the other ends see them end.
 func (s *Streams) LetGo(cookies []uint64) (err error) {
+	cookies = slices.Sorted(slices.Values(cookies))
 	s.promoted.guarded(func(cookie uint64, p *promotion) {
-		if slices.Contains(cookies, cookie) {
+		if _, listed := slices.BinarySearch(cookies, cookie); listed {
 			err = errors.Join(err, s.promoted.drop(&p.guard))
 		}
 	})

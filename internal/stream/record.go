@@ -58,6 +58,14 @@ func (r *Record) Find(cookie uint64) *image.TCPEnd {
 	return nil
 }
 
+func (r *Record) byCookie() map[uint64]*image.TCPEnd {
+	ends := make(map[uint64]*image.TCPEnd, len(r.Ends))
+	for _, e := range r.Ends {
+		ends[e.TCP.Cookie] = e.TCP
+	}
+	return ends
+}
+
 // Bytes returns how many bytes of streams r holds.
 func (r *Record) Bytes() int64 {
 	var n int64

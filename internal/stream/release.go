@@ -28,15 +28,11 @@ func (r *Restored) Release(ctx context.Context) error {
 	}
 	// All ends leave repair mode before bytes are sent: the other end may be ours,
 	// too.
-	err := each(ctx, len(r.sockets), grain, func(i int) error {
-		return r.sockets[i].named("release", r.sockets[i].wake())
-	})
+	err := each(ctx, r.live.files, r.sockets, grain, func(k *socket) error { return k.named("release", k.wake()) })
 	if err != nil {
 		return err
 	}
-	return each(ctx, len(r.sockets), grain, func(i int) error {
-		return r.sockets[i].named("refill", r.sockets[i].refill(ctx))
-	})
+	return each(ctx, r.live.files, r.sockets, grain, func(k *socket) error { return k.named("refill", k.refill(ctx)) })
 }
 
 // wake leaves repair mode.
@@ -45,11 +41,11 @@ func (k *socket) wake() error {
 		return nil
 	}
 	peer := k.connected() && !k.want.PeerGone
-	if err := leaveRepair(k.sys, k.fd, peer, k.want.Options[sockopt.ReuseAddr]); err != nil {
+	if err := leaveRepair(k.sys, k.fd(), peer, k.want.Options[sockopt.ReuseAddr]); err != nil {
 		return err
 	}
 	if peer || !k.connected() {
-		if err := k.sys.TCPAcceptAll(k.fd); err != nil && !errors.Is(err, unix.ENOENT) {
+		if err := k.sys.TCPAcceptAll(k.fd()); err != nil && !errors.Is(err, unix.ENOENT) {
 			return err
 		}
 	}
@@ -64,7 +60,7 @@ func (k *socket) refill(ctx context.Context) error {
 		return nil
 	}
 	if k.connected() {
-		if err := k.writeAll(ctx, k.fd, k.want.Send); err != nil {
+		if err := k.writeAll(ctx, k.fd(), k.want.Send); err != nil {
 			return err
 		}
 		if err := k.end(k.want.Closed, k.want.EOF); err != nil {
@@ -72,7 +68,7 @@ func (k *socket) refill(ctx context.Context) error {
 		}
 	}
 	if k.want.Options[sockopt.Cork] != 0 {
-		if err := k.sys.SetSockInt(k.fd, unix.IPPROTO_TCP, unix.TCP_CORK, 1); err != nil {
+		if err := k.sys.SetSockInt(k.fd(), unix.IPPROTO_TCP, unix.TCP_CORK, 1); err != nil {
 			return err
 		}
 	}
@@ -112,12 +108,12 @@ func sendAll(ctx context.Context, sys *kernel.Sys, fd int, b []byte) (sent int, 
 // and the bytes before the end stay readable.
 func (k *socket) end(write, read bool) error {
 	if write {
-		if err := k.sys.Shutdown(k.fd, unix.SHUT_WR); err != nil && !errors.Is(err, unix.ENOTCONN) {
+		if err := k.sys.Shutdown(k.fd(), unix.SHUT_WR); err != nil && !errors.Is(err, unix.ENOTCONN) {
 			return err
 		}
 	}
 	if read {
-		if err := k.sys.Shutdown(k.fd, unix.SHUT_RD); err != nil && !errors.Is(err, unix.ENOTCONN) {
+		if err := k.sys.Shutdown(k.fd(), unix.SHUT_RD); err != nil && !errors.Is(err, unix.ENOTCONN) {
 			return err
 		}
 	}

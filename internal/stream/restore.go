@@ -11,30 +11,32 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 )
 
 // Restored are the sockets of an epoch, put back and silent: nothing is sent
-// before Release. It holds a duplicate of each; close it before the processes
-// go on.
+// before Release. It keeps each open; close it before the processes go on.
 type Restored struct {
 	// Notes tell the user what is not as before.
 	Notes []string
 
-	streams *Streams
-	rec     *Record
-	live    *Set // owns the duplicates of sockets that were kept
-	sockets []*socket
-	byOld   map[uint64]*socket // by the identity in the record that was given
-	began   time.Time          // of a tree: its waits for ports count from here
+	streams   *Streams
+	rec       *Record
+	live      *Set // its store has all sockets
+	sockets   []*socket
+	byOld     map[uint64]*socket   // by the identity in the record that was given
+	listeners map[uint16][]*socket // of a tree, by port
+	began     time.Time            // of a tree: its waits for ports count from here
 }
 
 // socket is one end that comes back.
 type socket struct {
+	held
+	files    *fdstore.Store
 	sys      *kernel.Sys
 	netns    int
 	gen      uint64
-	fd       int
-	fresh    bool // made by us: ours to close, and to be installed
+	fresh    bool // made by us, and to be installed
 	flags    int
 	want     *image.TCPEnd // of the record: not changed
 	local    netip.AddrPort
@@ -45,7 +47,7 @@ type socket struct {
 
 	// Of trees.
 	peer  *socket
-	stand int // our stand-in for an end that no process has; -1 for none
+	stand *fdstore.File // our stand-in for an end that no process has
 }
 
 // Restore puts the TCP sockets of a pod back to what rec says. live is the
@@ -66,7 +68,7 @@ type socket struct {
 // buffer is too small.
 func (s *Streams) Restore(ctx context.Context, rec *Record, live *Set, gen uint64) (_ *Restored, err error) {
 	if live == nil {
-		live = &Set{streams: s}
+		live = s.newSet()
 	}
 	r := &Restored{streams: s, rec: rec, live: live, byOld: make(map[uint64]*socket, len(rec.Ends))}
 	defer func() {
@@ -84,24 +86,24 @@ func (s *Streams) Restore(ctx context.Context, rec *Record, live *Set, gen uint6
 		return nil, err
 	}
 	for _, e := range rec.Ends {
-		if err := r.add(e, gen); err != nil {
+		k, err := r.add(e, gen)
+		if err != nil {
 			return nil, err
+		}
+		if l := live.byCookie[e.TCP.Cookie]; l != nil && l.reusable(e.TCP) {
+			k.keep(l)
 		}
 	}
 	// Listeners first: a port that connections use can be listened on only if they
 	// all allow it, which connections under repair do.
-	for _, k := range r.sockets {
-		if k.want.State == stateListen {
-			if err := k.named("listen", k.listen()); err != nil {
-				return nil, err
-			}
-		}
+	err = inTurn(live.files, where(r.sockets, (*socket).listens), func(k *socket) error {
+		return k.named("listen", k.made(k.listen))
+	})
+	if err != nil {
+		return nil, err
 	}
-	err = each(ctx, len(r.sockets), grain, func(i int) error {
-		if k := r.sockets[i]; k.want.State != stateListen {
-			return k.named("rebuild", k.build())
-		}
-		return nil
+	err = eachStowed(ctx, live.files, where(r.sockets, func(k *socket) bool { return !k.listens() }), func(k *socket) error {
+		return k.named("rebuild", k.made(k.build))
 	})
 	if err != nil {
 		return nil, err
@@ -121,27 +123,26 @@ func (r *Restored) fresh() (n int) {
 }
 
 // silence cuts every live connection without a packet, and closes listeners that
-// the record does not have. The sockets drop what still arrives, and stay in
-// repair mode.
+// the record does not have. The sockets stay in repair mode.
 func (set *Set) silence(ctx context.Context, rec *Record) error {
-	return each(ctx, len(set.ends), grain, func(i int) error {
-		e := set.ends[i]
+	wanted := rec.byCookie()
+	return eachStowed(ctx, set.files, set.ends, func(e *end) error {
 		if e.promoted != nil { // stays until Close, and then leaves nothing in the host's kernel
-			return e.sys.SetSockLinger(e.fd, true, 0)
+			return e.sys.SetSockLinger(e.fd(), true, 0)
 		}
 		if e.tcp.State == stateListen {
-			if want := rec.Find(e.tcp.Cookie); want != nil && want.State == stateListen {
+			if want := wanted[e.tcp.Cookie]; want != nil && want.State == stateListen {
 				return nil
 			}
-			if err := flush(e.sys, e.fd); err != nil {
+			if err := flush(e.sys, e.fd()); err != nil {
 				return fmt.Errorf("stream: cut %s: %w", e.name(), err)
 			}
 			// Its port may be wanted; repair mode is for closed sockets only.
-			if err := e.sys.Disconnect(e.fd); err != nil {
+			if err := e.sys.Disconnect(e.fd()); err != nil {
 				return fmt.Errorf("stream: cut %s: %w", e.name(), err)
 			}
 		}
-		if err := errors.Join(e.resetOutside(), silence(e.sys, e.fd)); err != nil {
+		if err := errors.Join(e.resetOutside(), silence(e.sys, e.fd())); err != nil {
 			return fmt.Errorf("stream: cut %s: %w", e.name(), err)
 		}
 		return nil
@@ -149,9 +150,6 @@ func (set *Set) silence(ctx context.Context, rec *Record) error {
 }
 
 func silence(sys *kernel.Sys, fd int) error {
-	if err := sys.TCPDropAll(fd); err != nil {
-		return err
-	}
 	if err := sys.TCPRepair(fd); err != nil {
 		return err
 	}
@@ -162,21 +160,27 @@ func silence(sys *kernel.Sys, fd int) error {
 	return err
 }
 
-// add finds or makes the socket of a record's end.
-func (r *Restored) add(e End, gen uint64) error {
-	k := &socket{sys: r.streams.sys, netns: r.streams.netns, gen: gen, fd: -1, stand: -1, flags: e.Flags, want: e.TCP}
-	if err := k.parse(); err != nil {
-		return k.named("parse", err)
-	}
-	if l := r.live.byCookie[e.TCP.Cookie]; l != nil && l.reusable(e.TCP) {
-		k.fd, k.cookie = l.fd, e.TCP.Cookie
-	} else if err := k.create(); err != nil {
-		return k.named("create", err)
-	}
-	r.sockets = append(r.sockets, k)
-	r.byOld[e.TCP.Cookie] = k
-	return nil
+// add enters an end of the record. It has no socket yet.
+func (r *Restored) add(e End, gen uint64) (*socket, error) {
+	k := &socket{files: r.live.files, sys: r.streams.sys, netns: r.streams.netns, gen: gen, fresh: true, flags: e.Flags, want: e.TCP}
+	r.sockets, r.byOld[e.TCP.Cookie] = append(r.sockets, k), k
+	return k, k.named("parse", k.parse())
 }
+
+// keep makes a live socket the socket of k.
+func (k *socket) keep(e *end) { k.file, k.cookie, k.fresh = e.file, e.tcp.Cookie, false }
+
+// made creates the socket, unless a live one is kept, and then calls next.
+func (k *socket) made(next func() error) error {
+	if k.fresh {
+		if err := k.create(); err != nil {
+			return err
+		}
+	}
+	return next()
+}
+
+func (k *socket) listens() bool { return k.want.State == stateListen }
 
 // reusable reports whether a live socket can be put back to want. A listener always stays a
 // listener, a connection never becomes one, and a socket cannot leave the hosts' network.
@@ -208,11 +212,10 @@ const standIns = 1000
 func (k *socket) over() bool { return k.want.State == stateClose && k.want.EOF }
 
 func (k *socket) create() (err error) {
-	if k.fd, err = k.sys.Socket(k.netns, k.want.Family); err != nil {
+	if k.file, err = k.files.Make(k.sys.Socket(k.netns, k.want.Family)); err != nil {
 		return err
 	}
-	k.fresh = true
-	k.cookie, err = k.sys.SockCookie(k.fd)
+	k.cookie, err = k.sys.SockCookie(k.fd())
 	return err
 }
 
@@ -227,14 +230,12 @@ func (k *socket) named(op string, err error) error {
 	return fmt.Errorf("stream: %s tcp %s-%s: %w", op, k.want.Local, k.want.Remote, err)
 }
 
-// Socket returns our duplicate of the socket that has the given identity in
-// the record. It stays ours; it is valid until Close.
-func (r *Restored) Socket(cookie uint64) (fd int, ok bool) {
-	k := r.byOld[cookie]
-	if k == nil {
-		return -1, false
+// Socket returns the socket that has the given identity in the record, or nil. It is valid until Close.
+func (r *Restored) Socket(cookie uint64) *fdstore.File {
+	if k := r.byOld[cookie]; k != nil {
+		return k.file
 	}
-	return k.fd, true
+	return nil
 }
 
 // Record returns the record with the sockets' present identities, for the next
@@ -256,17 +257,4 @@ func (r *Restored) Record() *Record {
 
 // Close closes all duplicates. A new socket that was not installed disappears without a packet. It
 // may be called again.
-func (r *Restored) Close() error {
-	errs := []error{r.live.Close()}
-	for _, k := range r.sockets {
-		if k.fresh && k.fd >= 0 {
-			errs = append(errs, k.sys.Close(k.fd))
-		}
-		k.fd = -1
-		if k.stand >= 0 {
-			errs = append(errs, k.sys.Close(k.stand))
-			k.stand = -1
-		}
-	}
-	return errors.Join(errs...)
-}
+func (r *Restored) Close() error { return r.live.Close() }

@@ -1,38 +1,46 @@
 package stream
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/netip"
 	"os"
-	"strings"
+	"runtime"
+	"slices"
+	"strconv"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 	"github.com/lampause/lampause/job"
 )
 
-// Set is the inventory of the TCP sockets of a pod's frozen processes. It
-// holds a duplicate of each: close it before the processes go on, or a socket
-// that they close stays open.
+// Set is the inventory of the TCP sockets of a pod's frozen processes. It borrows the sockets from
+// them, a few at a time. Close it before the processes go on, or a socket that they close may stay open.
 type Set struct {
 	streams   *Streams
+	files     *fdstore.Store
 	ends      []*end
+	listeners map[uint16][]*end // by port
 	byCookie  map[uint64]*end
 	slots     []Slot
+	bySlot    map[[2]int]uint64 // by pid and descriptor
 	obstacles []Obstacle
-	made      []int // other descriptors to close: see Settle and KeepOutside
+	made      []int // other descriptors to close: see Settle
 }
 
 // end is a live socket.
 type end struct {
+	held
 	sys      *kernel.Sys
-	fd       int // our duplicate; -1 when closed
 	rank     job.Rank
 	at       int // descriptor of the first process that has it
 	flags    int
@@ -49,9 +57,12 @@ type end struct {
 
 	promoted *promotion // nil for a socket of the pod's network
 	pinned   bool       // see Set.Pin
+	greeting bool       // see promotions.awaitsGreeting
 
 	// Of trees; see NewTree.
 	peer    *end
+	unsent  bool // see flush
+	intact  bool // no direction has ended; see Restored.match
 	drained bool // tcp.Recv also has the bytes that the other end still holds
 	refused []Obstacle
 }
@@ -62,141 +73,204 @@ type end struct {
 // Precondition: every thread of the processes is stopped, and the caller may
 // trace them (ptrace(2), PTRACE_MODE_ATTACH).
 // Expected errors: kernel errors with ESRCH, EPERM, EMFILE.
-func (s *Streams) Scan(ctx context.Context, procs []Process) (_ *Set, err error) {
-	set := &Set{streams: s, byCookie: map[uint64]*end{}}
+func (s *Streams) Scan(ctx context.Context, procs []Process) (*Set, error) {
+	return s.scan(ctx, procs, true)
+}
+
+// ScanForRestore is Scan for a set that only goes to Restore, which overwrites the options of the sockets.
+func (s *Streams) ScanForRestore(ctx context.Context, procs []Process) (*Set, error) {
+	return s.scan(ctx, procs, s.local) // a tree keeps only connections without obstacles
+}
+
+func (s *Streams) newSet() *Set {
+	return &Set{streams: s, files: fdstore.New(s.sys), listeners: map[uint16][]*end{}}
+}
+
+func (s *Streams) scan(ctx context.Context, procs []Process, whole bool) (_ *Set, err error) {
+	set := s.newSet()
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, set.Close())
 		}
 	}()
-	inodes := map[string]*end{} // "socket:[123]" -> end, nil: not TCP
-	for _, p := range procs {
-		if err := ctx.Err(); err != nil {
-			return nil, fmt.Errorf("stream: scan: %w", context.Cause(ctx))
-		}
-		if err := set.scanProcess(p, inodes); err != nil {
-			return nil, fmt.Errorf("stream: scan rank %d: %w", p.Rank, err)
-		}
+	places, err := set.list(ctx, procs)
+	if err != nil {
+		return nil, err
 	}
-	err = each(ctx, len(set.ends), grain, func(i int) error {
-		e := set.ends[i]
-		e.promoted = s.promoted.find(e.tcp.Cookie)
-		if err := e.describe(); err != nil {
+	var known sockopt.Known
+	err = each(ctx, set.files, set.ends, grain, func(e *end) error {
+		is, err := e.identify()
+		if is && err == nil {
+			e.promoted = s.promoted.find(e.tcp.Cookie)
+			err = e.describe()
+		}
+		if is && err == nil && whole {
+			err = e.describeOptions(&known)
+		}
+		if is && err == nil {
+			err = cmp.Or(e.inspect(), s.part(e))
+			e.greeting = whole && s.promoted.awaitsGreeting(e)
+		}
+		if err != nil {
 			return fmt.Errorf("stream: scan rank %d descriptor %d: %w", e.rank, e.at, err)
 		}
-		return s.part(e)
+		return nil
 	})
-	if err == nil && s.local {
+	if err != nil {
+		return nil, err
+	}
+	set.index(places)
+	if s.local {
 		err = set.join()
 	}
 	if err == nil {
 		err = s.promoted.follow(set)
+	}
+	if err == nil && whole {
 		s.promoted.choose(set)
 	}
 	for _, e := range set.ends {
-		for _, o := range e.refused {
-			o.Rank, o.FD, o.Flow = e.rank, e.at, e.flow()
-			set.obstacles = append(set.obstacles, o)
-		}
+		set.report(e)
 	}
 	return set, err
 }
 
-func (set *Set) scanProcess(p Process, inodes map[string]*end) (err error) {
-	sys := set.streams.sys
-	pidfd, err := sys.PidfdOpen(p.PID)
-	if err != nil {
-		return err
+func (set *Set) report(e *end) {
+	for _, o := range e.refused {
+		o.Rank, o.FD, o.Flow = e.rank, e.at, e.flow()
+		set.obstacles = append(set.obstacles, o)
 	}
-	defer func() { err = errors.Join(err, sys.Close(pidfd)) }()
-	fds, err := set.streams.listFDs(p.PID)
-	if err != nil {
-		return err
-	}
-	for _, fd := range fds {
-		link, err := os.Readlink(procfs.FDPath(p.PID, fd))
-		if err != nil {
-			return err
-		}
-		if !strings.HasPrefix(link, "socket:[") {
-			continue
-		}
-		e, known := inodes[link]
-		if !known {
-			if e, err = set.open(p, pidfd, fd); err != nil {
-				return fmt.Errorf("descriptor %d: %w", fd, err)
-			}
-			inodes[link] = e
-		}
-		if e == nil {
-			continue
-		}
-		info, err := procfs.ReadFDInfo(p.PID, fd)
-		if err != nil {
-			return err
-		}
-		set.slots = append(set.slots, Slot{Rank: p.Rank, PID: p.PID, FD: fd, CloExec: info.Flags&unix.O_CLOEXEC != 0, Cookie: e.tcp.Cookie})
-	}
-	return nil
 }
 
-// open duplicates a socket, when it is a TCP socket.
-func (set *Set) open(p Process, pidfd, at int) (*end, error) {
-	sys := set.streams.sys
-	fd, err := sys.PidfdGetfd(pidfd, p.PID, at)
+// place is a descriptor of a socket.
+type place struct {
+	Slot
+	link string // "socket:[123]"
+	end  *end
+}
+
+// list finds the descriptors of sockets, and gives the set an end for each socket, whatever its protocol.
+func (set *Set) list(ctx context.Context, procs []Process) ([]place, error) {
+	found := make([][]place, len(procs))
+	var g errgroup.Group
+	g.SetLimit(min(runtime.GOMAXPROCS(0), set.files.Batch()/2))
+	for i, p := range procs {
+		g.Go(func() (err error) {
+			if err = context.Cause(ctx); err == nil {
+				found[i], err = set.streams.socketsOf(p)
+			}
+			if err != nil {
+				return fmt.Errorf("stream: scan rank %d: %w", p.Rank, err)
+			}
+			return nil
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	places := slices.Concat(found...)
+	byLink := make(map[string]*end, len(places))
+	for i := range places {
+		p := &places[i]
+		if p.end = byLink[p.link]; p.end == nil {
+			p.end = &end{held: held{set.files.At(p.PID, p.FD)}, sys: set.streams.sys, rank: p.Rank, at: p.FD}
+			byLink[p.link], set.ends = p.end, append(set.ends, p.end)
+		}
+	}
+	return places, nil
+}
+
+func (s *Streams) socketsOf(p Process) (found []place, _ error) {
+	fds, err := s.listFDs(p.PID)
 	if err != nil {
 		return nil, err
 	}
-	e := &end{sys: sys, fd: fd, rank: p.Rank, at: at}
+	path := procfs.Path(p.PID, "fd")
+	dir, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, &os.PathError{Op: "open", Path: path, Err: err}
+	}
+	defer unix.Close(dir)
+	link := make([]byte, 32) // longer ones are cut
+	for _, fd := range fds {
+		n, err := unix.Readlinkat(dir, strconv.Itoa(fd), link)
+		if err != nil {
+			return nil, &os.PathError{Op: "readlink", Path: procfs.FDPath(p.PID, fd), Err: err}
+		}
+		if bytes.HasPrefix(link[:n], []byte("socket:[")) {
+			found = append(found, place{Slot: Slot{Rank: p.Rank, PID: p.PID, FD: fd}, link: string(link[:n])})
+		}
+	}
+	return found, nil
+}
+
+// index drops the ends that identify has not accepted, and enters the others in the tables.
+func (set *Set) index(places []place) {
+	set.byCookie, set.bySlot = make(map[uint64]*end, len(set.ends)), make(map[[2]int]uint64, len(places))
+	set.ends = slices.DeleteFunc(set.ends, func(e *end) bool {
+		if e.tcp.Cookie == 0 {
+			set.report(e)
+		}
+		return e.tcp.Cookie == 0
+	})
+	for _, e := range set.ends {
+		if set.byCookie[e.tcp.Cookie] = e; e.tcp.State == stateListen {
+			set.listeners[e.local.Port()] = append(set.listeners[e.local.Port()], e)
+		}
+	}
+	for _, p := range places {
+		if p.Cookie = p.end.tcp.Cookie; p.Cookie != 0 {
+			set.slots, set.bySlot[[2]int{p.PID, p.FD}] = append(set.slots, p.Slot), p.Cookie
+		}
+	}
+}
+
+// identify reports whether e is a TCP socket, and then reads its cookie, which is never 0.
+func (e *end) identify() (bool, error) {
 	proto, err := e.tcpProtocol()
 	if proto == unix.IPPROTO_MPTCP && err == nil {
-		if err = e.describeState(); e.tcp.State == stateListen {
-			proto = unix.IPPROTO_TCP // its clients speak either; it comes back as a plain listener
+		if err = e.describeState(); e.tcp.State != stateListen {
+			e.refuse("multipath TCP is not supported", false)
+			return false, err
 		}
+		proto = unix.IPPROTO_TCP // its clients speak either; it comes back as a plain listener
 	}
 	if proto != unix.IPPROTO_TCP || err != nil {
-		if proto == unix.IPPROTO_MPTCP {
-			set.obstacles = append(set.obstacles, Obstacle{Rank: p.Rank, FD: at, Reason: "multipath TCP is not supported"})
-		}
-		return nil, errors.Join(err, sys.Close(fd))
+		return false, err
 	}
-	if e.tcp.Cookie, err = sys.SockCookie(fd); err != nil {
-		return nil, errors.Join(err, sys.Close(fd))
-	}
-	set.ends = append(set.ends, e)
-	set.byCookie[e.tcp.Cookie] = e
-	return e, nil
+	e.tcp.Cookie, err = e.sys.SockCookie(e.fd())
+	return true, err
 }
 
 // tcpProtocol returns the protocol of an internet stream socket, else 0.
 func (e *end) tcpProtocol() (int, error) {
-	domain, err := e.sys.SockInt(e.fd, unix.SOL_SOCKET, unix.SO_DOMAIN)
+	domain, err := e.sys.SockInt(e.fd(), unix.SOL_SOCKET, unix.SO_DOMAIN)
 	if err != nil || domain != unix.AF_INET && domain != unix.AF_INET6 {
 		return 0, err
 	}
-	if typ, err := e.sys.SockInt(e.fd, unix.SOL_SOCKET, unix.SO_TYPE); err != nil || typ != unix.SOCK_STREAM {
+	if typ, err := e.sys.SockInt(e.fd(), unix.SOL_SOCKET, unix.SO_TYPE); err != nil || typ != unix.SOCK_STREAM {
 		return 0, err // a raw socket may have the protocol of TCP, too
 	}
 	e.tcp.Family = domain
-	return e.sys.SockInt(e.fd, unix.SOL_SOCKET, unix.SO_PROTOCOL)
+	return e.sys.SockInt(e.fd(), unix.SOL_SOCKET, unix.SO_PROTOCOL)
 }
 
-// describe reads what does not need repair mode.
+// describe reads state and addresses.
 func (e *end) describe() (err error) {
 	if err := e.describeState(); err != nil {
 		return err
 	}
-	if e.flags, err = e.sys.FileFlags(e.fd); err != nil {
+	if e.flags, err = e.sys.FileFlags(e.fd()); err != nil {
 		return err
 	}
-	if e.local, err = kernel.AddrOf(e.sys.SockName(e.fd)); err != nil {
+	if e.local, err = kernel.AddrOf(e.sys.SockName(e.fd())); err != nil {
 		return err
 	}
 	e.tcp.Local = e.local.String()
 	switch e.tcp.State {
 	case stateClose, stateListen:
 	default:
-		e.remote, err = kernel.AddrOf(e.sys.PeerName(e.fd))
+		e.remote, err = kernel.AddrOf(e.sys.PeerName(e.fd()))
 		if errors.Is(err, unix.ENOTCONN) { // closed this moment, or connecting
 			err = e.describeState()
 			break
@@ -207,24 +281,27 @@ func (e *end) describe() (err error) {
 		return err
 	}
 	e.nameAsBefore()
-	listener := e.tcp.State == stateListen
+	return nil
+}
+
+func (e *end) describeOptions(known *sockopt.Known) (err error) {
+	o := options(e.sys, e.fd(), e.tcp.Family, e.tcp.State == stateListen)
+	o.Known = known
 	var why string
-	if e.tcp.SocketOptions, why, err = options(e.sys, e.fd, e.tcp.Family, listener).Read(); err != nil {
+	if e.tcp.SocketOptions, why, err = o.Read(); err != nil {
 		return err
 	}
 	if why != "" {
 		e.refuse(why, false)
 	}
-	if e.tcp.Congestion, err = e.sys.SockString(e.fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION); err != nil {
-		return err
-	}
-	return e.inspect()
+	e.tcp.Congestion, err = e.sys.SockString(e.fd(), unix.IPPROTO_TCP, unix.TCP_CONGESTION)
+	return err
 }
 
 // describeState reads the fields that come from tcp_info.
 func (e *end) describeState() error {
 	const timestamps, sack, wscale = 1, 2, 4 // TCPI_OPT_*
-	info, err := e.sys.TCPInfo(e.fd)
+	info, err := e.sys.TCPInfo(e.fd())
 	if err != nil {
 		return err
 	}
@@ -263,7 +340,7 @@ func (e *end) inspect() error {
 	if e.tcp.State == stateSynSent || e.tcp.State == stateSynRecv {
 		e.refuse("connection is being set up", true)
 	}
-	ulp, err := e.sys.SockString(e.fd, unix.IPPROTO_TCP, unix.TCP_ULP)
+	ulp, err := e.sys.SockString(e.fd(), unix.IPPROTO_TCP, unix.TCP_ULP)
 	if err != nil && !sockopt.Unknown(err) {
 		return err
 	}
@@ -273,17 +350,17 @@ func (e *end) inspect() error {
 	if e.tcp.State == stateListen {
 		return nil
 	}
-	if off, err := e.sys.SockInt(e.fd, unix.SOL_SOCKET, unix.SO_PEEK_OFF); err == nil && off >= 0 {
+	if off, err := e.sys.SockInt(e.fd(), unix.SOL_SOCKET, unix.SO_PEEK_OFF); err == nil && off >= 0 {
 		e.refuse("a peek offset is not supported", false)
 	}
 	if e.tcp.State == stateClose {
-		ready, err := e.sys.Poll(e.fd, unix.POLLRDHUP, 0)
+		ready, err := e.sys.Poll(e.fd(), unix.POLLRDHUP, 0)
 		e.over = ready&unix.POLLRDHUP != 0 && e.local.Port() != 0
 		e.tcp.Reset = e.over && ready&unix.POLLERR != 0
 		return err
 	}
 	// MSG_OOB fails with EINVAL when no urgent byte is waiting or announced.
-	if _, err := e.sys.Peek(e.fd, make([]byte, 1), unix.MSG_OOB); err == nil {
+	if _, err := e.sys.Peek(e.fd(), make([]byte, 1), unix.MSG_OOB); err == nil {
 		e.refuse("urgent data is not supported", true)
 	}
 	return nil
@@ -299,28 +376,26 @@ func (e *end) name() string {
 	return fmt.Sprintf("rank %d descriptor %d tcp %s-%s", e.rank, e.at, e.tcp.Local, e.tcp.Remote)
 }
 
+// named adds operation and socket to an error.
+func (e *end) named(op string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("stream: %s %s: %w", op, e.name(), err)
+}
+
 // Slots lists which descriptors are sockets of the set.
 func (set *Set) Slots() []Slot { return set.slots }
 
 // At returns the identity of the socket behind a descriptor of a process.
 func (set *Set) At(pid, fd int) (cookie uint64, ok bool) {
-	for _, s := range set.slots {
-		if s.PID == pid && s.FD == fd {
-			return s.Cookie, true
-		}
-	}
-	return 0, false
+	cookie, ok = set.bySlot[[2]int{pid, fd}]
+	return cookie, ok
 }
 
 // Close closes the duplicates. It may be called again.
 func (set *Set) Close() error {
-	var errs []error
-	for _, e := range set.ends {
-		if e.fd >= 0 {
-			errs = append(errs, e.sys.Close(e.fd))
-			e.fd = -1
-		}
-	}
+	errs := []error{set.files.Close()}
 	for _, fd := range set.made {
 		errs = append(errs, set.streams.sys.Close(fd))
 	}

@@ -14,7 +14,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
@@ -30,7 +32,7 @@ type Settling struct {
 
 	// Replace installs our sockets at all descriptors of the sockets that they replace. The map is
 	// keyed by the identities of the old sockets.
-	Replace func(ctx context.Context, sockets map[uint64]int) error
+	Replace func(ctx context.Context, sockets map[uint64]*fdstore.File) error
 }
 
 // Bounds of Settle. meeting and agreed count the time without progress.
@@ -46,6 +48,7 @@ const (
 type move struct {
 	*end
 	mine, peer Mark
+	recorded   *image.TCPEnd
 	name       string     // the same at both ends
 	to         *promotion // of a new connection
 	host       int        // the socket of the host; -1 while there is none
@@ -62,8 +65,12 @@ func (set *Set) Settle(ctx context.Context, rec *Record, peers []Mark, how Settl
 	if set.streams.promoted == nil {
 		return 0, nil
 	}
+	all, err := set.moves(rec, peers, how.Promote)
+	if err != nil {
+		return 0, fmt.Errorf("stream: settle: %w", err)
+	}
 	var talks []*talk
-	for pod, moves := range set.moves(peers, how.Promote) {
+	for pod, moves := range all {
 		promotes := slices.ContainsFunc(moves, func(m *move) bool { return m.promoted == nil })
 		talks = append(talks, &talk{set: set, pod: pod, name: how.Name, moves: moves, promotes: promotes})
 	}
@@ -72,7 +79,7 @@ func (set *Set) Settle(ctx context.Context, rec *Record, peers []Mark, how Settl
 	errs := make([]error, len(talks))
 	var wg sync.WaitGroup
 	for i, t := range talks {
-		wg.Go(func() { errs[i] = t.run(ctx, bound, rec) })
+		wg.Go(func() { errs[i] = t.run(ctx, bound) })
 	}
 	wg.Wait()
 	var fresh []*move
@@ -115,24 +122,27 @@ func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
 }
 
 // moves lists what has to be settled, by the address of the other pod, which computes the same list.
-func (set *Set) moves(peers []Mark, promote bool) map[netip.Addr][]*move {
-	others := byOurFlow(peers)
+func (set *Set) moves(rec *Record, peers []Mark, promote bool) (map[netip.Addr][]*move, error) {
+	others, recorded := byOurFlow(peers), rec.byCookie()
 	out := map[netip.Addr][]*move{}
 	for _, e := range set.ends {
 		peer, paired := others[e.flow()]
 		if !paired {
 			continue
 		}
-		m := &move{end: e, mine: set.mark(e), peer: peer, host: -1, name: min(e.tcp.Local, e.tcp.Remote) + "-" + max(e.tcp.Local, e.tcp.Remote)}
+		m := &move{end: e, mine: set.mark(e), peer: peer, recorded: recorded[e.tcp.Cookie], host: -1}
 		switch {
 		case overflows(m.mine, peer) || overflows(peer, m.mine):
-			m.host = e.fd
+			if m.host = e.fd(); m.host < 0 {
+				return nil, set.files.Trim()
+			}
 		case m.mine.Promoted, !promote, m.room() == 0, !m.fits(true) && !m.fits(false):
 			continue
 		}
+		m.name = min(e.tcp.Local, e.tcp.Remote) + "-" + max(e.tcp.Local, e.tcp.Remote)
 		out[e.remote.Addr()] = append(out[e.remote.Addr()], m)
 	}
-	return out
+	return out, nil
 }
 
 func (m *move) room() int { return min(m.mine.Room, m.peer.Room) }
@@ -204,9 +214,9 @@ func (m *move) takeOut(ctx context.Context) ([]byte, error) {
 	}
 	all := make([]byte, inFlight(m.peer, m.mine))
 	for rest := all; len(rest) > 0; {
-		n, _, err := m.sys.Receive(m.fd, rest)
+		n, _, err := m.sys.Receive(m.fd(), rest)
 		if rest = rest[n:]; n == 0 && err == nil {
-			_, err = m.sys.Poll(m.fd, unix.POLLIN, 2) // SO_RCVLOWAT may keep poll from reporting the bytes
+			_, err = m.sys.Poll(m.fd(), unix.POLLIN, 2) // SO_RCVLOWAT may keep poll from reporting the bytes
 			err = errors.Join(err, context.Cause(ctx))
 		}
 		if err != nil {
@@ -217,14 +227,13 @@ func (m *move) takeOut(ctx context.Context) ([]byte, error) {
 }
 
 // again returns the bytes in flight that are to be written again; back is what takeOut has returned to the peer.
-func (m *move) again(rec *Record, back []byte) ([]byte, error) {
+func (m *move) again(back []byte) ([]byte, error) {
 	switch {
 	case m.to != nil:
 		missing := int(m.mine.WriteSeq - m.peer.RcvNxt)
 		back = slices.Concat(back, m.tcp.Send[len(m.tcp.Send)-missing:])
 	case overflows(m.mine, m.peer):
-		t := rec.Find(m.tcp.Cookie)
-		t.Send, t.SendSeq = back, m.writeSeq-uint32(len(back))
+		m.recorded.Send, m.recorded.SendSeq = back, m.writeSeq-uint32(len(back))
 	default:
 		return nil, nil
 	}
@@ -266,7 +275,7 @@ func (set *Set) replace(ctx context.Context, moves []*move, how Settling) error 
 	if len(moves) == 0 {
 		return nil
 	}
-	t, sockets, byOld := set.streams.promoted, map[uint64]int{}, map[uint64]*promotion{}
+	t, sockets, byOld := set.streams.promoted, map[uint64]*fdstore.File{}, map[uint64]*promotion{}
 	t.mu.Lock() // or Closed would see guards that no process has yet
 	defer t.mu.Unlock()
 	for _, m := range moves {
@@ -274,7 +283,7 @@ func (set *Set) replace(ctx context.Context, moves []*move, how Settling) error 
 		if err != nil {
 			return err
 		}
-		t.byCookie[cookie], sockets[m.tcp.Cookie], byOld[m.tcp.Cookie] = m.to, m.host, m.to
+		t.byCookie[cookie], sockets[m.tcp.Cookie], byOld[m.tcp.Cookie] = m.to, fdstore.Lent(m.host), m.to
 		if err := errors.Join(t.guard(m.to, m.host), m.holdPlace()); err != nil {
 			return fmt.Errorf("%s: %w", m.end.name(), err)
 		}
@@ -290,9 +299,12 @@ func (set *Set) replace(ctx context.Context, moves []*move, how Settling) error 
 // holdPlace takes the old socket out of the set. The socket loses its bytes and no longer sends or
 // receives. It only keeps a new connection from getting the addresses that identify m in records.
 func (m *move) holdPlace() error {
-	fd := m.fd
-	m.to.place, m.fd = fd, -1
-	if err := errors.Join(silence(m.sys, fd), m.sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 0)); err != nil {
+	fd, err := unix.FcntlInt(uintptr(m.fd()), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	m.to.place = fd
+	if err := errors.Join(m.file.Close(), m.sys.TCPDropAll(fd), silence(m.sys, fd), m.sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 0)); err != nil {
 		return err
 	}
 	if err := m.sys.Bind(fd, kernel.Sockaddr(unix.AF_INET, m.local)); err != nil && !errors.Is(err, unix.EINVAL) { // it still has its port

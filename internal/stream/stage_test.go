@@ -125,7 +125,7 @@ func (s *stage) capture(st *Streams) (*Record, error) {
 // back restores rec in place and releases it.
 func (s *stage) back(st *Streams, rec *Record, gen uint64) error {
 	ctx := testCtx(s.t)
-	live, err := st.Scan(ctx, s.procs())
+	live, err := st.ScanForRestore(ctx, s.procs())
 	if err != nil {
 		return err
 	}

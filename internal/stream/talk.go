@@ -49,7 +49,7 @@ type word map[string][]byte
 // run carries out the exchange. The agreed work is done within bound.
 //
 // Expected errors: those of Settle.
-func (t *talk) run(ctx, bound context.Context, rec *Record) error {
+func (t *talk) run(ctx, bound context.Context) error {
 	defer func() {
 		if t.line != nil {
 			_ = t.line.Close() // everything needed was read
@@ -70,7 +70,7 @@ func (t *talk) run(ctx, bound context.Context, rec *Record) error {
 	if len(t.moves) == 0 { // at both ends
 		return nil
 	}
-	if err := t.carryOut(bound, rec); err != nil {
+	if err := t.carryOut(bound); err != nil {
 		return fmt.Errorf("stream: %w: %v: %w", ErrTorn, t.pod, err)
 	}
 	return nil
@@ -161,7 +161,7 @@ func (t *talk) join(ctx context.Context) error {
 }
 
 // carryOut has the bytes in flight of every move written again.
-func (t *talk) carryOut(ctx context.Context, rec *Record) error {
+func (t *talk) carryOut(ctx context.Context) error {
 	out := word{}
 	for _, m := range t.moves {
 		var err error
@@ -175,7 +175,7 @@ func (t *talk) carryOut(ctx context.Context, rec *Record) error {
 	}
 	deep := map[string]*refill{}
 	for _, m := range t.moves {
-		bytes, err := m.again(rec, back[m.name])
+		bytes, err := m.again(back[m.name])
 		if m.promotion().deep {
 			deep[m.name] = &refill{move: m, left: bytes}
 		} else if err == nil {

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -40,11 +41,10 @@ func (set *Set) join() error {
 			ends[flow{e.local, e.remote}] = e
 		}
 	}
-	for _, e := range set.ends {
+	err := inTurn(set.files, set.ends, func(e *end) (err error) {
 		if e.connected() {
 			e.peer = ends[flow{e.local, e.remote}.reverse()]
 		}
-		var err error
 		switch {
 		case e.peer == e:
 			e.refuse("connected to itself", false)
@@ -54,9 +54,10 @@ func (set *Set) join() error {
 		case e.tcp.State == stateSynSent && set.streams.resets:
 			err = set.joinConnecting(e)
 		}
-		if err != nil {
-			return fmt.Errorf("stream: scan %s: %w", e.name(), err)
-		}
+		return e.named("scan", err)
+	})
+	if err != nil {
+		return err
 	}
 	set.countWaiting()
 	return nil
@@ -66,16 +67,13 @@ func (set *Set) join() error {
 // closed: the kernel does not keep its addresses (TIME_WAIT).
 //
 // Expected errors: kernel errors. Source: socket(7), SO_LINGER.
-func (set *Set) ResetOnClose() error {
-	for _, e := range set.ends {
+func (set *Set) ResetOnClose(ctx context.Context) error {
+	return each(ctx, set.files, set.ends, grainQuick, func(e *end) error {
 		if e.tcp.State == stateListen {
-			continue
+			return nil
 		}
-		if err := e.sys.SetSockLinger(e.fd, true, 0); err != nil {
-			return fmt.Errorf("stream: %s: %w", e.name(), err)
-		}
-	}
-	return nil
+		return e.named("reset", e.sys.SetSockLinger(e.fd(), true, 0))
+	})
 }
 
 // joinConnecting finds out whether a connection that is being set up leads to the outside.
@@ -145,10 +143,7 @@ func (set *Set) joinAlone(e *end) error {
 // listenerOf returns the tree's listener that takes connections to addr.
 func (set *Set) listenerOf(addr netip.AddrPort) *end {
 	var any *end
-	for _, e := range set.ends {
-		if e.tcp.State != stateListen || e.local.Port() != addr.Port() {
-			continue
-		}
+	for _, e := range set.listeners[addr.Port()] {
 		if e.local.Addr() == addr.Addr() {
 			return e
 		}

@@ -28,58 +28,51 @@ const (
 //
 // Expected errors: *Refusal when such bytes cannot be read and written again.
 func (set *Set) settle(ctx context.Context) error {
-	var open []*end // directions with bytes in flight, as their senders
-	for _, e := range set.ends {
-		if !e.connected() {
-			continue
-		}
-		e.gotSend = true
-		e.tcp.Closed = finSent(e.tcp.State)
-		e.tcp.SendSeq, e.tcp.RecvSeq = 0, 0
-		if e.tcp.Options[sockopt.Cork] != 0 { // so that what it holds back goes out
-			if err := e.cork(); err != nil {
-				return err
-			}
-		}
-		open = append(open, e)
-	}
+	open := where(set.ends, (*end).connected) // directions with bytes in flight, as their senders
 	for try := range settleTries {
-		var rest []*end
+		err := each(ctx, set.files, open, grainQuick, func(e *end) error { return e.named("capture", e.flush()) })
+		if open = where(open, func(e *end) bool { return e.unsent }); err != nil || len(open) == 0 {
+			return err
+		}
+		var receivers []*end
 		for _, e := range open {
-			n, err := e.sys.SockIoctl(e.fd, unix.SIOCOUTQ)
-			if err != nil {
-				return fmt.Errorf("stream: capture %s: %w", e.name(), err)
-			}
-			if n == 0 {
-				continue
-			}
-			rest = append(rest, e)
-			if e.peer != nil { // acknowledge now, not after a while
-				if err := e.sys.SetSockInt(e.peer.fd, unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1); err != nil {
-					return fmt.Errorf("stream: capture %s: %w", e.name(), err)
-				}
+			if e.peer != nil {
+				receivers = append(receivers, e.peer)
 			}
 		}
-		if open = rest; len(open) == 0 {
-			return nil
+		err = each(ctx, set.files, receivers, grainQuick, func(e *end) error { // acknowledge now, not after a while
+			return e.named("capture", e.sys.SetSockInt(e.fd(), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1))
+		})
+		if err != nil {
+			return err
 		}
 		if err := sleep(ctx, time.Duration(min(try, 5))*settleSlice); err != nil {
 			return err
 		}
 	}
-	for _, e := range open {
-		if err := set.overflow(ctx, e); err != nil {
-			return err
+	return inTurn(set.files, open, func(e *end) error { return set.overflow(ctx, e) })
+}
+
+// flush finds out whether e has bytes that its receiver has not acknowledged. The first call sends what e holds back.
+func (e *end) flush() error {
+	if !e.gotSend {
+		e.gotSend, e.tcp.Closed = true, finSent(e.tcp.State)
+		if e.tcp.Options[sockopt.Cork] != 0 {
+			if err := e.cork(); err != nil {
+				return err
+			}
 		}
 	}
-	return nil
+	n, err := e.sys.SockIoctl(e.fd(), unix.SIOCOUTQ)
+	e.unsent = n != 0
+	return err
 }
 
 // cork sends what the option TCP_CORK holds back, and sets the option again.
 func (e *end) cork() error {
-	err := e.sys.SetSockInt(e.fd, unix.IPPROTO_TCP, unix.TCP_CORK, 0)
+	err := e.sys.SetSockInt(e.fd(), unix.IPPROTO_TCP, unix.TCP_CORK, 0)
 	return errors.Join(err, twice(func() error {
-		return e.sys.SetSockInt(e.fd, unix.IPPROTO_TCP, unix.TCP_CORK, 1)
+		return e.sys.SetSockInt(e.fd(), unix.IPPROTO_TCP, unix.TCP_CORK, 1)
 	}))
 }
 
@@ -128,19 +121,19 @@ func (e *end) receiverCannotGrow() (bool, error) {
 	if err == nil {
 		_, err = fmt.Sscan(string(limits), &least, &usual, &most)
 	}
-	left, err1 := e.sys.SockIoctl(e.fd, unix.SIOCOUTQ)
-	there, err2 := e.sys.SockIoctl(e.peer.fd, unix.SIOCINQ)
+	left, err1 := e.sys.SockIoctl(e.fd(), unix.SIOCOUTQ)
+	there, err2 := e.sys.SockIoctl(e.peer.fd(), unix.SIOCINQ)
 	if err := errors.Join(err, err1, err2, e.letThrough()); err != nil {
 		return false, err
 	}
-	size, err := e.sys.SockInt(e.peer.fd, unix.SOL_SOCKET, unix.SO_RCVBUF)
+	size, err := e.sys.SockInt(e.peer.fd(), unix.SOL_SOCKET, unix.SO_RCVBUF)
 	return size < max(there, min(left+there, most/2)), err // see growBuffer
 }
 
 // exchangeWithRoom runs exchange with a receive buffer that is large enough for all bytes. Otherwise they
 // may not fit a second time, for example when the program has shrunk the buffer since they arrived.
 func exchangeWithRoom(ctx context.Context, e *end) (all []byte, err error) {
-	to, options := e.peer.fd, e.peer.tcp.Options
+	to, options := e.peer.fd(), e.peer.tcp.Options
 	if lock := options[sockopt.BufLock]; lock&unix.SOCK_RCVBUF_LOCK != 0 {
 		if err := e.sys.SetSockInt(to, unix.SOL_SOCKET, unix.SO_BUF_LOCK, lock&^unix.SOCK_RCVBUF_LOCK); err != nil {
 			return nil, err
@@ -159,15 +152,15 @@ func exchangeWithRoom(ctx context.Context, e *end) (all []byte, err error) {
 
 // letThrough gives the receiver room for what e has still to send.
 func (e *end) letThrough() error {
-	left, err := e.sys.SockIoctl(e.fd, unix.SIOCOUTQ)
-	there, err2 := e.sys.SockIoctl(e.peer.fd, unix.SIOCINQ)
+	left, err := e.sys.SockIoctl(e.fd(), unix.SIOCOUTQ)
+	there, err2 := e.sys.SockIoctl(e.peer.fd(), unix.SIOCINQ)
 	if err := errors.Join(err, err2); err != nil {
 		return err
 	}
-	if err := growBuffer(e.sys, e.peer.fd, 2*(left+there)); err != nil {
+	if err := growBuffer(e.sys, e.peer.fd(), 2*(left+there)); err != nil {
 		return err
 	}
-	_, err = e.sys.Peek(e.peer.fd, make([]byte, 1), 0) // a read makes the kernel announce its window
+	_, err = e.sys.Peek(e.peer.fd(), make([]byte, 1), 0) // a read makes the kernel announce its window
 	return err
 }
 
@@ -179,7 +172,7 @@ func exchange(ctx context.Context, e *end) ([]byte, error) {
 	var all []byte
 	var failed error
 	for failures := 0; failures < 2; {
-		more, done, err := drainOnce(e)
+		more, done, err := drainOnce(e.sys, e.fd(), e.peer.fd())
 		if all = append(all, more...); err != nil {
 			failed = err
 			failures++
@@ -196,9 +189,9 @@ func exchange(ctx context.Context, e *end) ([]byte, error) {
 	}
 	rest := all
 	for failures := 0; len(rest) > 0; {
-		n, err := e.sys.Send(e.fd, rest)
+		n, err := e.sys.Send(e.fd(), rest)
 		if err == nil && n == 0 {
-			_, err = e.sys.Poll(e.fd, unix.POLLOUT, int(pollSlice.Milliseconds()))
+			_, err = e.sys.Poll(e.fd(), unix.POLLOUT, int(pollSlice.Milliseconds()))
 		}
 		rest = rest[n:]
 		if err == nil && ctx.Err() == nil {
@@ -213,13 +206,17 @@ func exchange(ctx context.Context, e *end) ([]byte, error) {
 }
 
 // drainOnce takes what the receiver has; done says that no more is coming.
-func drainOnce(e *end) (got []byte, done bool, err error) {
-	left, err := e.sys.SockIoctl(e.fd, unix.SIOCOUTQ)
+func drainOnce(sys *kernel.Sys, from, to int) (got []byte, done bool, err error) {
+	left, err := sys.SockIoctl(from, unix.SIOCOUTQ)
 	if err != nil {
 		return nil, false, err
 	}
-	buf := make([]byte, 256<<10)
-	n, ok, err := e.sys.Receive(e.peer.fd, buf)
+	there, err := sys.SockIoctl(to, unix.SIOCINQ)
+	if err != nil {
+		return nil, false, err
+	}
+	buf := make([]byte, min(max(there+left, 1), 256<<10))
+	n, ok, err := sys.Receive(to, buf)
 	if err != nil || ok && n == 0 {
 		return nil, ok, err
 	}
@@ -227,7 +224,7 @@ func drainOnce(e *end) (got []byte, done bool, err error) {
 		if left == 0 {
 			return nil, true, nil
 		}
-		_, err = e.sys.Poll(e.peer.fd, unix.POLLIN, 2)
+		_, err = sys.Poll(to, unix.POLLIN, 2)
 		return nil, false, err
 	}
 	return buf[:n:n], false, nil
@@ -235,7 +232,7 @@ func drainOnce(e *end) (got []byte, done bool, err error) {
 
 // peekRecv copies what can be read at e, whose other end is silent.
 func (e *end) peekRecv() error {
-	ready, err := e.sys.Poll(e.fd, unix.POLLRDHUP, 0)
+	ready, err := e.sys.Poll(e.fd(), unix.POLLRDHUP, 0)
 	if err != nil {
 		return err
 	}
@@ -243,7 +240,7 @@ func (e *end) peekRecv() error {
 	if e.drained {
 		return nil
 	}
-	n, err := e.sys.SockIoctl(e.fd, unix.SIOCINQ)
+	n, err := e.sys.SockIoctl(e.fd(), unix.SIOCINQ)
 	if err != nil {
 		return err
 	}
@@ -253,7 +250,7 @@ func (e *end) peekRecv() error {
 	var buf []byte
 	if n > 0 {
 		buf = make([]byte, n)
-		got, err := e.sys.Peek(e.fd, buf, 0)
+		got, err := e.sys.Peek(e.fd(), buf, 0)
 		if err != nil {
 			return err
 		}

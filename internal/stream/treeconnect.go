@@ -11,51 +11,48 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
 // connector makes connections between sockets of our own.
 type connector struct {
 	r         *Restored
-	temporary map[netip.AddrPort]int // listeners for connections whose own listener is gone
-	low, high uint16                 // ports that the kernel chooses from
+	temporary map[netip.AddrPort]*fdstore.File // listeners for connections whose own listener is gone
+	low, high uint16                           // ports that the kernel chooses from
 }
 
 // connectAll makes every connection that is not live. Those that wait to be
 // accepted come last, so that no other is behind them in a listener's queue.
 func (r *Restored) connectAll(ctx context.Context) (err error) {
-	c := &connector{r: r, temporary: map[netip.AddrPort]int{}}
+	c := &connector{r: r, temporary: map[netip.AddrPort]*fdstore.File{}}
 	if b, rerr := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range"); rerr == nil {
 		_, _ = fmt.Sscan(string(b), &c.low, &c.high) // without the range, ports are bound
 	}
 	defer func() {
-		for _, fd := range c.temporary {
-			err = errors.Join(err, r.streams.sys.Close(fd))
+		for _, l := range c.temporary {
+			err = errors.Join(err, l.Close())
 		}
 	}()
-	for _, k := range r.sockets {
-		if !k.connected() || k.fd >= 0 || k.want.Pending {
-			continue
+	err = inTurn(r.live.files, r.sockets, func(k *socket) error {
+		if !k.connected() || k.file != nil || k.want.Pending {
+			return nil
 		}
-		if err := k.named("connect", c.pair(ctx, k)); err != nil {
-			return err
-		}
+		return k.named("connect", c.pair(ctx, k))
+	})
+	if err != nil {
+		return err
 	}
-	for _, k := range r.sockets {
-		if k.connected() && k.want.Pending {
-			if err := k.named("connect", c.client(ctx, k, k.remote)); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return inTurn(r.live.files, where(r.sockets, func(k *socket) bool { return k.connected() && k.want.Pending }), func(k *socket) error {
+		return k.named("connect", c.client(ctx, k, k.remote))
+	})
 }
 
 // pair connects k with its other end, or with a stand-in for it.
 func (c *connector) pair(ctx context.Context, k *socket) error {
 	peer := k.peer
 	if peer == nil {
-		peer = &socket{sys: k.sys, netns: k.netns, fd: -1, stand: -1, want: k.want, local: k.remote, remote: k.local, fresh: true}
+		peer = &socket{files: k.files, sys: k.sys, netns: k.netns, want: k.want, local: k.remote, remote: k.local, fresh: true}
 		if k.over() { // its address is forgotten
 			peer.local = netip.AddrPortFrom(k.local.Addr(), 0)
 		}
@@ -72,7 +69,7 @@ func (c *connector) pair(ctx context.Context, k *socket) error {
 		err = c.connect(ctx, k, peer)
 	}
 	if k.peer == nil {
-		k.stand = peer.fd
+		k.stand = peer.file
 	}
 	if err == nil {
 		err = widen(ctx, peer, k, len(k.want.Recv))
@@ -85,17 +82,17 @@ func (c *connector) pair(ctx context.Context, k *socket) error {
 
 // connect makes one connection.
 func (c *connector) connect(ctx context.Context, client, server *socket) error {
-	listener, to, err := c.listen(ctx, server)
+	listeners, to, err := c.listen(ctx, server)
 	if err != nil {
 		return err
 	}
 	if err := c.client(ctx, client, to); err != nil {
 		return err
 	}
-	if server.fd, err = c.accept(ctx, client, c.sharing(listener)); err != nil {
+	if server.file, err = server.files.Make(c.accept(ctx, client, listeners)); err != nil {
 		return err
 	}
-	if server.cookie, err = server.sys.SockCookie(server.fd); err != nil {
+	if server.cookie, err = server.sys.SockCookie(server.fd()); err != nil {
 		return err
 	}
 	if err := server.common(); err != nil {
@@ -110,8 +107,8 @@ func (c *connector) chosen(port uint16) bool { return port >= c.low && port <= c
 // listener returns the listener of the record that server was accepted from.
 func (c *connector) listener(server *socket) *socket {
 	var any *socket
-	for _, l := range c.r.sockets {
-		if l.want.State != stateListen || l.local.Port() != server.local.Port() || l.want.Family != server.want.Family {
+	for _, l := range c.r.listeners[server.local.Port()] {
+		if l.want.Family != server.want.Family {
 			continue
 		}
 		if l.local.Addr() == server.local.Addr() {
@@ -124,46 +121,31 @@ func (c *connector) listener(server *socket) *socket {
 	return any
 }
 
-// sharing returns the listener fd and all others with its address (SO_REUSEPORT): the
-// kernel chooses which of them gets a connection.
-func (c *connector) sharing(fd int) []int {
-	fds := []int{fd}
-	for _, l := range c.r.sockets {
-		if l.fd != fd {
-			continue
-		}
-		for _, other := range c.r.sharing(l) {
-			fds = append(fds, other.fd)
-		}
-	}
-	return fds
-}
-
-// listen returns a listener for server, and the address to connect to.
-func (c *connector) listen(ctx context.Context, server *socket) (fd int, to netip.AddrPort, err error) {
+// listen returns the address to connect to for server, and the listeners there. If they are several
+// (SO_REUSEPORT), the kernel chooses which of them gets a connection.
+func (c *connector) listen(ctx context.Context, server *socket) (_ []*fdstore.File, to netip.AddrPort, err error) {
 	if l := c.listener(server); l != nil {
-		return l.fd, server.local, nil
+		return filesOf(append([]*socket{l}, c.r.sharing(l)...)), server.local, nil
 	}
 	at := server.local
 	sys := c.r.streams.sys
-	fd, ok := c.temporary[at]
-	if !ok {
-		if fd, err = sys.Socket(-1, server.want.Family); err != nil {
-			return -1, at, err
+	l := c.temporary[at]
+	if l == nil {
+		if l, err = server.files.Make(sys.Socket(-1, server.want.Family)); err != nil {
+			return nil, at, err
 		}
-		if err = c.r.bind(ctx, fd, server.want.Family, at, server.peer != nil); err == nil {
-			err = sys.Listen(fd, 1)
+		if err = c.r.bind(ctx, l.FD(), server.want.Family, at, server.peer != nil); err == nil {
+			err = sys.Listen(l.FD(), 1)
 		}
 		if err != nil {
-			return -1, at, errors.Join(err, sys.Close(fd))
+			return nil, at, errors.Join(err, l.Close())
 		}
-		c.temporary[at] = fd
+		c.temporary[at] = l
 	}
-	if at.Port() != 0 {
-		return fd, at, nil
+	if to = at; at.Port() == 0 {
+		to, err = kernel.AddrOf(sys.SockName(l.FD()))
 	}
-	to, err = kernel.AddrOf(sys.SockName(fd))
-	return fd, to, err
+	return []*fdstore.File{l}, to, err
 }
 
 // client makes a socket and connects it to a listener's address. It waits for the socket's port, unless the
@@ -174,13 +156,10 @@ func (c *connector) client(ctx context.Context, k *socket, to netip.AddrPort) er
 	for {
 		err := c.tryClient(ctx, k, to, time.Since(begin) > forgetLimit)
 		if err == nil {
-			k.cookie, err = k.sys.SockCookie(k.fd)
+			k.cookie, err = k.sys.SockCookie(k.fd())
 			return err
 		}
-		if k.fd >= 0 {
-			err = errors.Join(err, k.sys.Close(k.fd))
-			k.fd = -1
-		}
+		err, k.file = errors.Join(err, k.file.Close()), nil
 		inUse := errors.Is(err, unix.EADDRNOTAVAIL) || errors.Is(err, unix.EADDRINUSE)
 		if !inUse || k.want.PeerGone && time.Since(begin) > forgetLimit || !c.r.mayBeFreed(k.want.Family, k.local) {
 			return taken(k.local, err)
@@ -195,7 +174,7 @@ func (c *connector) client(ctx context.Context, k *socket, to netip.AddrPort) er
 }
 
 func (c *connector) tryClient(ctx context.Context, k *socket, to netip.AddrPort, insist bool) (err error) {
-	if k.fd, err = k.sys.Socket(k.netns, k.want.Family); err != nil {
+	if k.file, err = k.files.Make(k.sys.Socket(k.netns, k.want.Family)); err != nil {
 		return err
 	}
 	if err := k.common(); err != nil {
@@ -203,24 +182,24 @@ func (c *connector) tryClient(ctx context.Context, k *socket, to netip.AddrPort,
 	}
 	// Otherwise a socket that answered requests would delay the last step of the
 	// handshake.
-	if err := k.sys.SetSockInt(k.fd, unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1); err != nil {
+	if err := k.sys.SetSockInt(k.fd(), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1); err != nil {
 		return err
 	}
 	if err := c.choosePort(k, to, insist); err != nil {
 		return err
 	}
-	if err := k.sys.StartConnect(k.fd, kernel.Sockaddr(k.want.Family, to)); err != nil {
+	if err := k.sys.StartConnect(k.fd(), kernel.Sockaddr(k.want.Family, to)); err != nil {
 		return err
 	}
 	limit, cancel := context.WithTimeout(ctx, connectLimit)
 	defer cancel()
 	for {
-		ready, err := k.sys.Poll(k.fd, unix.POLLOUT, int(pollSlice.Milliseconds()))
+		ready, err := k.sys.Poll(k.fd(), unix.POLLOUT, int(pollSlice.Milliseconds()))
 		if err != nil {
 			return err
 		}
 		if ready&(unix.POLLERR|unix.POLLHUP) != 0 {
-			no, err := k.sys.SockInt(k.fd, unix.SOL_SOCKET, unix.SO_ERROR)
+			no, err := k.sys.SockInt(k.fd(), unix.SOL_SOCKET, unix.SO_ERROR)
 			return errors.Join(fmt.Errorf("connect to %v: %w", to, unix.Errno(no)), err) //nolint:gosec // an errno
 		}
 		if ready&unix.POLLOUT != 0 {
@@ -240,37 +219,37 @@ func (c *connector) tryClient(ctx context.Context, k *socket, to netip.AddrPort,
 // chosen at a connect is not bound, unless insist is set.
 func (c *connector) choosePort(k *socket, to netip.AddrPort, insist bool) error {
 	if !insist && c.chosen(k.local.Port()) {
-		if err := k.sys.SetSockInt(k.fd, unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1); err != nil {
+		if err := k.sys.SetSockInt(k.fd(), unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1); err != nil {
 			return err
 		}
-		if err := k.sys.Bind(k.fd, kernel.Sockaddr(k.want.Family, netip.AddrPortFrom(k.local.Addr(), 0))); err != nil {
+		if err := k.sys.Bind(k.fd(), kernel.Sockaddr(k.want.Family, netip.AddrPortFrom(k.local.Addr(), 0))); err != nil {
 			return err
 		}
-		err := k.sys.PreferPort(k.fd, k.local.Port())
+		err := k.sys.PreferPort(k.fd(), k.local.Port())
 		if !sockopt.Unknown(err) {
 			return err
 		}
 	}
-	if err := k.sys.SetSockInt(k.fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
+	if err := k.sys.SetSockInt(k.fd(), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
 		return err
 	}
-	return k.sys.Bind(k.fd, kernel.Sockaddr(k.want.Family, k.local))
+	return k.sys.Bind(k.fd(), kernel.Sockaddr(k.want.Family, k.local))
 }
 
 // accept takes the connection of client out of a listener's queue. Outside clients that connected
 // first are turned away, as by a server that restarts.
-func (c *connector) accept(ctx context.Context, client *socket, listeners []int) (int, error) {
-	if err := client.sys.PreferPort(client.fd, 0); err != nil && !sockopt.Unknown(err) {
+func (c *connector) accept(ctx context.Context, client *socket, listeners []*fdstore.File) (int, error) {
+	if err := client.sys.PreferPort(client.fd(), 0); err != nil && !sockopt.Unknown(err) {
 		return -1, err
 	}
-	want, err := kernel.AddrOf(client.sys.SockName(client.fd))
+	want, err := kernel.AddrOf(client.sys.SockName(client.fd()))
 	if err != nil {
 		return -1, err
 	}
 	limit, cancel := context.WithTimeout(ctx, connectLimit)
 	defer cancel()
 	for turn := 0; ; turn++ {
-		listener := listeners[turn%len(listeners)]
+		listener := listeners[turn%len(listeners)].FD()
 		fd, ok, err := client.sys.Accept(listener)
 		if err != nil {
 			return -1, err
@@ -331,14 +310,13 @@ func widen(ctx context.Context, from, to *socket, n int) error {
 		return nil
 	}
 	if lock := to.want.Options[sockopt.BufLock]; lock&unix.SOCK_RCVBUF_LOCK != 0 { // finishTree gives it its size again
-		if err := to.sys.SetSockInt(to.fd, unix.SOL_SOCKET, unix.SO_BUF_LOCK, lock&^unix.SOCK_RCVBUF_LOCK); err != nil {
+		if err := to.sys.SetSockInt(to.fd(), unix.SOL_SOCKET, unix.SO_BUF_LOCK, lock&^unix.SOCK_RCVBUF_LOCK); err != nil {
 			return err
 		}
 	}
-	if err := growBuffer(to.sys, to.fd, n+n/4); err != nil {
+	if err := growBuffer(to.sys, to.fd(), n+n/4); err != nil {
 		return err
 	}
-	way := &end{sys: from.sys, fd: from.fd, peer: &end{fd: to.fd}}
 	junk := make([]byte, 64<<10)
 	for range widenTurns {
 		if err := ctx.Err(); err != nil {
@@ -346,14 +324,14 @@ func widen(ctx context.Context, from, to *socket, n int) error {
 		}
 		took := 0
 		for took < n+n/4 {
-			k, err := from.sys.Send(from.fd, junk)
+			k, err := from.sys.Send(from.fd(), junk)
 			if err != nil {
 				return err
 			}
 			if took += k; k > 0 {
 				continue
 			}
-			ready, err := from.sys.Poll(from.fd, unix.POLLOUT, 1)
+			ready, err := from.sys.Poll(from.fd(), unix.POLLOUT, 1)
 			if err != nil {
 				return err
 			}
@@ -363,7 +341,7 @@ func widen(ctx context.Context, from, to *socket, n int) error {
 		}
 		for done := false; !done; {
 			var err error
-			if _, done, err = drainOnce(way); err != nil {
+			if _, done, err = drainOnce(from.sys, from.fd(), to.fd()); err != nil {
 				return err
 			}
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/job"
 )
@@ -105,7 +106,7 @@ func TestTreeOutside(t *testing.T) {
 			cookie, err := s.sys.SockCookie(fd)
 			must(t, err)
 			back := restoreHere(t, rec, nil)
-			fd, _ = back.Socket(cookie)
+			fd = back.Socket(cookie).FD()
 			if _, err := receive(fd, make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
 				t.Errorf("read: %v, want a reset", err)
 			}
@@ -126,7 +127,7 @@ func TestTreeConnectingToOutside(t *testing.T) {
 	rec, err := captureTree(s, true)
 	must(t, err)
 	back := restoreHere(t, rec, nil)
-	fd, _ = back.Socket(rec.Ends[0].TCP.Cookie)
+	fd = back.Socket(rec.Ends[0].TCP.Cookie).FD()
 	if at, err := kernel.AddrOf(s.sys.SockName(fd)); err != nil || at.String() != "0.0.0.0:0" {
 		t.Errorf("the socket has address %v (%v)", at, err)
 	}
@@ -172,7 +173,7 @@ func TestTreeWaitsForPort(t *testing.T) {
 		}
 		return 0
 	})
-	fd, _ := back.Socket(1)
+	fd := back.Socket(1).FD()
 	if now, err := kernel.AddrOf(sys.SockName(fd)); err != nil || now != at || binds < 3 {
 		t.Errorf("after %d attempts the listener is at %v (%v), want %v", binds, now, err, at)
 	}
@@ -185,14 +186,14 @@ func TestUDPClientOnAnotherMachine(t *testing.T) {
 	var at netip.AddrPort
 	var differences []string
 	s.ns.inside(t, func() error {
-		x, err := message.NewUDP(s.sys, []image.Description{want})
+		x, err := message.NewUDP(s.sys, fdstore.New(nil), []image.Description{want})
 		if err == nil {
 			err = x.Make()
 		}
 		if err != nil {
 			return err
 		}
-		fd := s.own(x.FD(1))
+		fd := s.own(x.File(1).FD())
 		if at, err = kernel.AddrOf(s.sys.SockName(fd)); err == nil {
 			differences, err = message.Differences(s.sys, fd, &want)
 		}

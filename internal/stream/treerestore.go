@@ -25,36 +25,31 @@ const (
 func (r *Restored) restoreTree(ctx context.Context) error {
 	r.began = time.Now()
 	for _, e := range r.rec.Ends {
-		k := &socket{sys: r.streams.sys, netns: r.streams.netns, fd: -1, stand: -1, flags: e.Flags, want: e.TCP, fresh: true}
-		if err := k.parse(); err != nil {
-			return k.named("parse", err)
+		if _, err := r.add(e, 0); err != nil {
+			return err
 		}
-		r.sockets = append(r.sockets, k)
-		r.byOld[e.TCP.Cookie] = k
 	}
 	if err := r.relocate(); err != nil {
 		return err
 	}
 	r.pairUp()
-	kept := r.match()
-	if err := r.live.cut(kept); err != nil {
+	files := r.live.files
+	kept, err := r.match(ctx)
+	if err == nil {
+		err = r.live.cut(ctx, kept)
+	}
+	if err == nil {
+		err = inTurn(files, where(r.sockets, func(k *socket) bool { return !k.fresh }), func(k *socket) error {
+			return k.named("empty", k.empty(ctx))
+		})
+	}
+	if err == nil {
+		err = inTurn(files, where(r.sockets, func(k *socket) bool { return !k.connected() }), func(k *socket) error {
+			return k.named("make", r.plain(ctx, k))
+		})
+	}
+	if err != nil {
 		return err
-	}
-	for _, k := range r.sockets {
-		if k.fresh {
-			continue
-		}
-		if err := k.named("empty", k.empty(ctx)); err != nil {
-			return err
-		}
-	}
-	for _, k := range r.sockets {
-		if k.connected() {
-			continue
-		}
-		if err := k.named("make", r.plain(ctx, k)); err != nil {
-			return err
-		}
 	}
 	if err := r.connectAll(ctx); err != nil {
 		return err
@@ -64,10 +59,14 @@ func (r *Restored) restoreTree(ctx context.Context) error {
 	return nil
 }
 
-// pairUp joins the two ends of every connection.
+// pairUp joins the two ends of every connection, and lists the listeners.
 func (r *Restored) pairUp() {
 	ends := map[flow]*socket{}
+	r.listeners = map[uint16][]*socket{}
 	for _, k := range r.sockets {
+		if k.listens() {
+			r.listeners[k.local.Port()] = append(r.listeners[k.local.Port()], k)
+		}
 		if k.want.Remote != "" {
 			ends[flow{k.local, k.remote}] = k
 		}
@@ -80,7 +79,12 @@ func (r *Restored) pairUp() {
 }
 
 // match finds the live sockets that can stay, and returns them.
-func (r *Restored) match() map[*end]bool {
+func (r *Restored) match(ctx context.Context) (map[*end]bool, error) {
+	err := each(ctx, r.live.files, r.live.ends, grainQuick, func(e *end) error {
+		ready, err := e.sys.Poll(e.fd(), unix.POLLRDHUP, 0)
+		e.intact = err == nil && ready&(unix.POLLRDHUP|unix.POLLERR|unix.POLLHUP) == 0
+		return nil
+	})
 	kept := map[*end]bool{}
 	byFlow := map[flow]*end{}
 	for _, e := range r.live.ends {
@@ -97,7 +101,7 @@ func (r *Restored) match() map[*end]bool {
 		return e
 	}
 	keep := func(k *socket, e *end) {
-		k.fd, k.cookie, k.fresh = e.fd, e.tcp.Cookie, false
+		k.keep(e)
 		kept[e] = true
 	}
 	for _, k := range r.sockets {
@@ -115,7 +119,7 @@ func (r *Restored) match() map[*end]bool {
 			keep(k.peer, p)
 		}
 	}
-	return kept
+	return kept, err
 }
 
 // suits reports whether the live socket e can take the place of k.
@@ -129,41 +133,34 @@ func (k *socket) suits(e *end) bool {
 	case !k.connected():
 		return e.tcp.State == stateClose && !e.over
 	}
-	ready, err := e.sys.Poll(e.fd, unix.POLLRDHUP, 0)
-	return err == nil && ready&(unix.POLLRDHUP|unix.POLLERR|unix.POLLHUP) == 0 && e.remote == k.remote &&
-		e.tcp.State == stateEstablished && k.want.State == stateEstablished && !k.want.EOF && !k.want.Closed
+	return e.intact && e.remote == k.remote && e.tcp.State == stateEstablished && k.want.State == stateEstablished && !k.want.EOF && !k.want.Closed
 }
 
 // cut ends the connections of a tree that do not stay, resets those that wait to
 // be accepted, and lets new sockets have the same addresses.
-func (set *Set) cut(kept map[*end]bool) error {
-	for _, e := range set.ends {
-		err := func() error {
-			if e.tcp.State == stateListen {
-				if err := reject(e); err != nil {
-					return err
-				}
+func (set *Set) cut(ctx context.Context, kept map[*end]bool) error {
+	cut := func(e *end) error {
+		if e.tcp.State == stateListen {
+			if err := reject(e); err != nil {
+				return err
 			}
-			if !kept[e] {
-				if err := e.sys.Disconnect(e.fd); err != nil {
-					return err
-				}
-				if _, err := e.sys.SockInt(e.fd, unix.SOL_SOCKET, unix.SO_ERROR); err != nil { // reading clears it
-					return err
-				}
-			}
-			return e.sys.SetSockInt(e.fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
-		}()
-		if err != nil {
-			return fmt.Errorf("stream: cut %s: %w", e.name(), err)
 		}
+		if !kept[e] {
+			if err := e.sys.Disconnect(e.fd()); err != nil {
+				return err
+			}
+			if _, err := e.sys.SockInt(e.fd(), unix.SOL_SOCKET, unix.SO_ERROR); err != nil { // reading clears it
+				return err
+			}
+		}
+		return e.sys.SetSockInt(e.fd(), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
 	}
-	return nil
+	return eachStowed(ctx, set.files, set.ends, func(e *end) error { return e.named("cut", cut(e)) })
 }
 
 // reject resets the connections that wait to be accepted.
 func reject(listener *end) error {
-	return listener.sys.DrainBacklog(listener.fd, func(fd int) error { return listener.sys.SetSockLinger(fd, true, 0) })
+	return listener.sys.DrainBacklog(listener.fd(), func(fd int) error { return listener.sys.SetSockLinger(fd, true, 0) })
 }
 
 // empty discards the bytes in flight to k, and gives k its options.
@@ -171,14 +168,13 @@ func (k *socket) empty(ctx context.Context) error {
 	if k.peer == nil {
 		return nil
 	}
-	from := &end{sys: k.sys, fd: k.peer.fd, peer: &end{fd: k.fd}}
 	limit, cancel := context.WithTimeout(ctx, connectLimit)
 	defer cancel()
-	if err := k.sys.SetSockInt(k.peer.fd, unix.IPPROTO_TCP, unix.TCP_CORK, 0); err != nil {
+	if err := k.sys.SetSockInt(k.peer.fd(), unix.IPPROTO_TCP, unix.TCP_CORK, 0); err != nil {
 		return err
 	}
 	for {
-		_, done, err := drainOnce(from)
+		_, done, err := drainOnce(k.sys, k.peer.fd(), k.fd())
 		if err != nil {
 			return err
 		}
@@ -193,8 +189,8 @@ func (k *socket) empty(ctx context.Context) error {
 
 // sharing returns the other listeners that have the address of listener l.
 func (r *Restored) sharing(l *socket) (others []*socket) {
-	for _, k := range r.sockets {
-		if l.want.State == stateListen && k != l && k.want.State == stateListen && k.local == l.local {
+	for _, k := range r.listeners[l.local.Port()] {
+		if l.listens() && k != l && k.local == l.local {
 			others = append(others, k)
 		}
 	}
@@ -213,7 +209,7 @@ func (r *Restored) plain(ctx context.Context, k *socket) error {
 		}
 	}
 	if len(r.sharing(k)) > 0 {
-		if err := k.sys.SetSockInt(k.fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1); err != nil {
+		if err := k.sys.SetSockInt(k.fd(), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1); err != nil {
 			return err
 		}
 	}
@@ -221,14 +217,14 @@ func (r *Restored) plain(ctx context.Context, k *socket) error {
 		return err
 	}
 	if k.local.Port() != 0 {
-		if err := r.bind(ctx, k.fd, k.want.Family, k.local, true); err != nil {
+		if err := r.bind(ctx, k.fd(), k.want.Family, k.local, true); err != nil {
 			return err
 		}
 	}
 	if k.want.State != stateListen {
 		return nil
 	}
-	return k.sys.Listen(k.fd, k.want.Backlog)
+	return k.sys.Listen(k.fd(), k.want.Backlog)
 }
 
 // undefer lets a listener accept connections that have sent nothing yet.
@@ -236,47 +232,42 @@ func (k *socket) undefer() error {
 	if k.want.State != stateListen {
 		return nil
 	}
-	return k.sys.SetSockInt(k.fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 0)
+	return k.sys.SetSockInt(k.fd(), unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 0)
 }
 
 // endTree is the release of a tree: it writes the bytes in flight, ends the
 // streams that had ended, and sets the remaining options.
 func (r *Restored) endTree(ctx context.Context) error {
-	for _, k := range r.sockets {
-		if k.connected() {
-			if err := k.named("refill", k.refillTree(ctx)); err != nil {
-				return err
-			}
-		}
+	files := r.live.files
+	err := inTurn(files, where(r.sockets, func(k *socket) bool { return k.connected() && len(k.want.Recv) > 0 }), func(k *socket) error {
+		return k.named("refill", k.refillTree(ctx))
+	})
+	if err == nil {
+		err = inTurn(files, where(r.sockets, func(k *socket) bool { return k.stand != nil }), func(k *socket) error {
+			return k.named("finish", k.leave(ctx))
+		})
 	}
-	for _, k := range r.sockets {
-		if err := k.named("finish", k.finishTree(ctx)); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
-	return nil
+	return each(ctx, files, r.sockets, grain, func(k *socket) error { return k.named("finish", k.finishTree()) })
 }
 
 // refillTree writes what k had not read, from the other end.
 func (k *socket) refillTree(ctx context.Context) error {
 	from := k.stand
 	if k.peer != nil {
-		from = k.peer.fd
+		from = k.peer.file
 	}
-	return k.writeAll(ctx, from, k.want.Recv)
+	return k.writeAll(ctx, from.FD(), k.want.Recv)
 }
 
 // finishTree ends streams that had ended, and sets the options that had to wait.
-func (k *socket) finishTree(ctx context.Context) error {
+func (k *socket) finishTree() error {
 	if k.released {
 		return nil
 	}
 	listener := k.want.State == stateListen
-	if k.stand >= 0 {
-		if err := k.leave(ctx); err != nil {
-			return err
-		}
-	}
 	if err := k.end(k.connected() && k.want.Closed, k.peer != nil && k.want.EOF && !k.peer.want.Closed); err != nil {
 		return err
 	}
@@ -284,22 +275,22 @@ func (k *socket) finishTree(ctx context.Context) error {
 		return err
 	}
 	if listener {
-		if err := k.sys.Listen(k.fd, k.want.Backlog); err != nil { // sets the backlog only
+		if err := k.sys.Listen(k.fd(), k.want.Backlog); err != nil { // sets the backlog only
 			return err
 		}
 		if n := k.want.Options[sockopt.FastOpen]; n > 0 {
-			if err := k.sys.SetSockInt(k.fd, unix.IPPROTO_TCP, unix.TCP_FASTOPEN, n); err != nil {
+			if err := k.sys.SetSockInt(k.fd(), unix.IPPROTO_TCP, unix.TCP_FASTOPEN, n); err != nil {
 				return err
 			}
 		}
 	}
 	if reuse, ok := k.want.Options[sockopt.ReuseAddr]; ok {
-		if err := k.sys.SetSockInt(k.fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, reuse); err != nil {
+		if err := k.sys.SetSockInt(k.fd(), unix.SOL_SOCKET, unix.SO_REUSEADDR, reuse); err != nil {
 			return err
 		}
 	}
 	if k.want.Options[sockopt.Cork] != 0 {
-		if err := k.sys.SetSockInt(k.fd, unix.IPPROTO_TCP, unix.TCP_CORK, 1); err != nil {
+		if err := k.sys.SetSockInt(k.fd(), unix.IPPROTO_TCP, unix.TCP_CORK, 1); err != nil {
 			return err
 		}
 	}
@@ -313,18 +304,18 @@ func (k *socket) finishTree(ctx context.Context) error {
 // leave closes the stand-in for an other end that no process had any more.
 func (k *socket) leave(ctx context.Context) error {
 	if k.want.Reset {
-		if err := k.sys.SetSockLinger(k.stand, true, 0); err != nil {
+		if err := k.sys.SetSockLinger(k.stand.FD(), true, 0); err != nil {
 			return err
 		}
 	}
-	err := k.sys.Close(k.stand)
-	if k.stand = -1; err != nil {
+	err := k.stand.Close()
+	if k.stand = nil; err != nil {
 		return err
 	}
 	limit, cancel := context.WithTimeout(ctx, connectLimit)
 	defer cancel()
 	for {
-		ready, err := k.sys.Poll(k.fd, unix.POLLRDHUP, int(pollSlice.Milliseconds()))
+		ready, err := k.sys.Poll(k.fd(), unix.POLLRDHUP, int(pollSlice.Milliseconds()))
 		if err != nil || ready&unix.POLLRDHUP != 0 {
 			return err
 		}

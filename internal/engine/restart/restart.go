@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -164,16 +165,9 @@ func endSeeds(seeds []pid1.Process) error {
 
 // sources adds the connections of a pod to what its caller provides.
 type sources struct {
-	pod    *Pod
-	others migrate.Sources
+	pod *Pod
+	migrate.Sources
 }
 
-// Descriptor implements migrate.Sources.
-func (s sources) Descriptor(ctx context.Context, id int, d *image.Description) (int, error) {
-	if d.TCP != nil {
-		if fd, ok := s.pod.Sockets.Socket(d.TCP.Cookie); ok {
-			return fd, nil
-		}
-	}
-	return s.others.Descriptor(ctx, id, d)
-}
+// Socket returns a connection of the image.
+func (s sources) Socket(cookie uint64) *fdstore.File { return s.pod.Sockets.Socket(cookie) }

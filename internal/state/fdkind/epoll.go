@@ -1,6 +1,7 @@
 package fdkind
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
@@ -86,23 +88,23 @@ func removable(t *Inventory, _ *image.Description, o *Descriptor) bool {
 // has both the set and all files that it watches, or else the first that has the set. A set that
 // is only in flight in a socket is assigned to the first process.
 func (x *Restorer) Registrars(procs []*image.Process) map[int]*image.Process {
-	out := map[int]*image.Process{}
+	out, whole := map[int]*image.Process{}, map[int]bool{}
+	for _, p := range procs {
+		at := ByNumber(p)
+		for _, fd := range p.FDs {
+			if d := &x.Want[fd.Desc-1]; d.Kind == image.FDEpoll && !whole[fd.Desc] {
+				whole[fd.Desc] = !slices.ContainsFunc(d.Epoll, func(it image.EpollItem) bool { return isClosed(at, it) })
+				if whole[fd.Desc] || out[fd.Desc] == nil {
+					out[fd.Desc] = p
+				}
+			}
+		}
+	}
 	for id := range x.Want {
 		if x.Want[id].Kind != image.FDEpoll {
 			continue
 		}
-		for _, p := range procs {
-			at := ByNumber(p)
-			has := slices.ContainsFunc(p.FDs, func(fd image.FD) bool { return fd.Desc == id+1 })
-			all := !slices.ContainsFunc(x.Want[id].Epoll, func(it image.EpollItem) bool { return isClosed(at, it) })
-			if has && (all || out[id+1] == nil) {
-				out[id+1] = p
-			}
-			if has && all {
-				break
-			}
-		}
-		if out[id+1] == nil && x.FD(id+1) >= 0 && len(procs) > 0 && inFlight(x, id+1) {
+		if out[id+1] == nil && x.File(id+1) != nil && len(procs) > 0 && inFlight(x, id+1) {
 			out[id+1] = procs[0]
 		}
 	}
@@ -163,7 +165,7 @@ func (x *Restorer) Register(b *proc.Batch, pid int, p *image.Process, who map[in
 // exist.
 //
 // Expected errors: image.ErrMismatch when we have no descriptor of the file.
-func (x *Restorer) RegisterClosed(p *image.Process, who map[int]*image.Process) error {
+func (x *Restorer) RegisterClosed(ctx context.Context, p *image.Process, who map[int]*image.Process) error {
 	at := ByNumber(p)
 	for id, by := range who {
 		if by != p {
@@ -174,10 +176,13 @@ func (x *Restorer) RegisterClosed(p *image.Process, who map[int]*image.Process) 
 			if has && !isClosed(at, e) {
 				continue
 			}
-			if x.FD(id) < 0 || x.FD(e.Desc) < 0 {
+			if x.File(id) == nil || x.File(e.Desc) == nil {
 				return fmt.Errorf("epoll set: %w: nobody has the file any more that was descriptor %d", image.ErrMismatch, e.FD)
 			}
-			if err := x.Sys.EpollAdd(x.FD(id), x.FD(e.Desc), kernel.Registration{Number: e.FD, Events: e.Events, Data: e.Data}); err != nil {
+			err := x.Store.With(ctx, []*fdstore.File{x.File(id), x.File(e.Desc)}, func() error {
+				return x.Sys.EpollAdd(x.FD(id), x.FD(e.Desc), kernel.Registration{Number: e.FD, Events: e.Events, Data: e.Data})
+			})
+			if err != nil {
 				return fmt.Errorf("epoll set: closed descriptor %d: %w", e.FD, err)
 			}
 		}

@@ -88,11 +88,11 @@ func checkWatches(e *Epoch) (gone []string, _ error) {
 
 // Watch adds the watches of description id, each under its old number.
 func (x *Restorer) Watch(id int) error {
-	d, fd := &x.Want[id-1], x.FD(id)
-	if fd < 0 {
+	d := &x.Want[id-1]
+	if len(d.Watches) == 0 || x.File(id) == nil {
 		return nil
 	}
-	next := 1
+	fd, next := x.FD(id), 1
 	for i := range d.Watches {
 		w := &d.Watches[i]
 		if err := count(x, fd, next, w.WD); err != nil {

@@ -179,6 +179,19 @@ func splitPipes(pl *Plan) {
 	}
 }
 
+// pipeEnds returns the indexes in Want of the descriptions of a pipe.
+func (x *Restorer) pipeEnds(pipe uint64) []int {
+	if x.pipes == nil {
+		x.pipes = map[uint64][]int{}
+		for i := range x.Want {
+			if p := x.Want[i].Pipe; p != nil {
+				x.pipes[p.ID] = append(x.pipes[p.ID], i)
+			}
+		}
+	}
+	return x.pipes[pipe]
+}
+
 // makePipe makes a pipe. An end that no process had is closed again. Ends that the program had
 // opened through /proc, which gives them O_LARGEFILE, are reopened the same way.
 func makePipe(x *Restorer, id int) (err error) {
@@ -188,9 +201,9 @@ func makePipe(x *Restorer, id int) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, unix.Close(ends[0]), unix.Close(ends[1])) }()
-	for i := range x.Want {
+	for _, i := range x.pipeEnds(x.Want[id-1].Pipe.ID) {
 		d := &x.Want[i]
-		if d.Kind != image.FDPipe || d.Pipe.ID != x.Want[id-1].Pipe.ID {
+		if d.Kind != image.FDPipe {
 			continue
 		}
 		side := 0
@@ -236,9 +249,9 @@ func openFifo(x *Restorer, id int) (err error) {
 		}
 		defer func() { _ = unix.Close(both) }() // nothing is written through it
 	}
-	for i := range x.Want {
+	for _, i := range x.pipeEnds(first.Pipe.ID) {
 		d := &x.Want[i]
-		if d.Kind != image.FDFifo || d.Pipe.ID != first.Pipe.ID || x.FD(i+1) >= 0 {
+		if d.Kind != image.FDFifo || x.File(i+1) != nil {
 			continue
 		}
 		fd, err := open(d, d.OpenFlags()|unix.O_NONBLOCK)
@@ -254,12 +267,9 @@ func openFifo(x *Restorer, id int) (err error) {
 func resetPipe(x *Restorer, d *image.Description, fd int) error {
 	want, earlier := d.Pipe, true
 	var contents []byte
-	for i := range x.Want {
+	for _, i := range x.pipeEnds(want.ID) {
 		p := x.Want[i].Pipe
-		if p == nil || p.ID != want.ID {
-			continue
-		}
-		if earlier = earlier && &x.Want[i] != d; earlier && x.FD(i+1) >= 0 {
+		if earlier = earlier && &x.Want[i] != d; earlier && x.File(i+1) != nil {
 			return nil
 		}
 		if len(p.Data) > 0 {

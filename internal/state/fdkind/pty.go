@@ -255,7 +255,7 @@ func makePty(x *Restorer, id int) error {
 		return fmt.Errorf("%w: a pseudo-terminal without its master", image.ErrCorrupt)
 	}
 	m := &x.Want[master-1]
-	if x.FD(master) < 0 {
+	if x.File(master) == nil {
 		fd, err := pty.Make(m.Pty.Number, func() (int, error) { return x.open(m, m.OpenFlags()) })
 		if err := x.keep(master, fd, err); err != nil {
 			return err
@@ -269,7 +269,7 @@ func makePty(x *Restorer, id int) error {
 	}
 	for i := range x.Want {
 		d := &x.Want[i]
-		if d.Pty == nil || d.Pty.ID != p.ID || d.Pty.Master || d.Pty.HungUp || x.FD(i+1) >= 0 {
+		if d.Pty == nil || d.Pty.ID != p.ID || d.Pty.Master || d.Pty.HungUp || x.File(i+1) != nil {
 			continue
 		}
 		end, err := x.Sys.Terminal(x.FD(master), d.OpenFlags())
@@ -303,7 +303,7 @@ func makeHungUp(x *Restorer, id int) (fd int, err error) {
 // terminal itself; 0: there is none.
 func (x *Restorer) PtyEnd(terminal uint64, master bool) int {
 	for i := range x.Want {
-		if p := x.Want[i].Pty; p != nil && p.ID == terminal && !p.HungUp && p.Master == master && (master || x.FD(i+1) >= 0) {
+		if p := x.Want[i].Pty; p != nil && p.ID == terminal && !p.HungUp && p.Master == master && (master || x.File(i+1) != nil) {
 			return i + 1
 		}
 	}

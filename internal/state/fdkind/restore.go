@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/job"
@@ -56,8 +57,9 @@ type Restorer struct {
 	Root       string
 	Files      job.FilePolicy
 	Bound      map[message.Bound]bool
-	FD         func(id int) int
-	Keep       func(id, fd int)
+	Store      *fdstore.Store
+	File       func(id int) *fdstore.File
+	Put        func(id int, f *fdstore.File)
 	Undone     func(path string) bool
 	NowIs      func(d *image.Description, at string) error
 	PID        func(d *image.Description) (int, error)
@@ -73,11 +75,12 @@ type Held struct {
 	// StandIn are terminals that a process has to open as /dev/tty.
 	StandIn map[int]bool
 
-	held    []int         // descriptors of ours, which Close closes
-	queues  []int         // subset of held, by index of Manifest.Queues
-	entries []int         // subset of held, by index of Manifest.Deleted
-	unix    *message.Unix // between CreateAll and ResetAll
-	udp     *message.UDP  // likewise
+	held    []int            // descriptors of ours, which Close closes
+	queues  []int            // subset of held, by index of Manifest.Queues
+	entries []int            // subset of held, by index of Manifest.Deleted
+	pipes   map[uint64][]int // see Restorer.pipeEnds
+	unix    *message.Unix    // between CreateAll and ResetAll
+	udp     *message.UDP     // likewise
 }
 
 // Close closes the descriptors.
@@ -90,10 +93,13 @@ func (x *Held) Close() error {
 	return err
 }
 
-// keep is Keep for the results of a call that may have failed.
+// FD returns our descriptor of description id, or -1. It is valid until the next Store.Trim.
+func (x *Restorer) FD(id int) int { return x.File(id).FD() }
+
+// keep takes ownership of description id, given the results of a call that may have failed.
 func (x *Restorer) keep(id, fd int, err error) error {
 	if err == nil {
-		x.Keep(id, fd)
+		x.Put(id, x.Store.Keep(fd))
 	}
 	return err
 }

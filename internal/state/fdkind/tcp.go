@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/stream"
 )
 
@@ -28,17 +29,18 @@ var tcpKind = Kind{
 
 // ReplaceSockets puts sockets in the place of those with the given identities: at the same
 // descriptors of all processes, and in the same epoll sets.
-func (t *Inventory) ReplaceSockets(ctx context.Context, sockets map[uint64]int) error {
+func (t *Inventory) ReplaceSockets(ctx context.Context, sockets map[uint64]*fdstore.File) error {
 	watched, _ := socketRegistrations(t)
 	items := map[*Process][]stream.Item{}
 	for _, o := range t.Files {
-		if fd, ok := sockets[o.ID.cookie]; o.ID.kind == image.FDTCP && ok {
-			items[o.P] = append(items[o.P], stream.Item{FD: o.Num, CloExec: o.Info.Flags&unix.O_CLOEXEC != 0, Socket: fd, Epoll: watched[o]})
+		if file, ok := sockets[o.ID.cookie]; o.ID.kind == image.FDTCP && ok {
+			items[o.P] = append(items[o.P], stream.Item{FD: o.Num, CloExec: o.Info.Flags&unix.O_CLOEXEC != 0, File: file, Epoll: watched[o]})
 		}
 	}
+	files := fdstore.New(t.Sys) // it only borrows
 	// One after the other: processes may share an epoll set, in which an entry has no owner.
 	for _, q := range t.Procs {
-		if err := stream.Install(ctx, q.Frozen, items[q]); err != nil {
+		if err := stream.Install(ctx, q.Frozen, files, items[q]); err != nil {
 			return fmt.Errorf("rank %d: %w", q.Rank, err)
 		}
 	}

@@ -69,12 +69,12 @@ func (pl *Plan) MakeWay(udp *message.UDP) error {
 
 // makeUDP recreates the sockets that are gone, and empties the surviving ones.
 func makeUDP(x *Restorer) (err error) {
-	if x.udp, err = message.NewUDP(x.Sys, x.Want); err != nil {
+	if x.udp, err = message.NewUDP(x.Sys, x.Store, x.Want); err != nil {
 		return err
 	}
 	for i := range x.Want {
-		if fd := x.FD(i + 1); fd >= 0 && x.Want[i].UDP != nil {
-			x.udp.Keep(i+1, fd)
+		if live := x.File(i + 1); live != nil && x.Want[i].UDP != nil {
+			x.udp.Keep(i+1, live)
 		}
 	}
 	if x.MakeWay != nil {
@@ -84,8 +84,8 @@ func makeUDP(x *Restorer) (err error) {
 	}
 	err = x.udp.Make()
 	for id := 1; id <= len(x.Want); id++ {
-		if fd := x.udp.FD(id); fd >= 0 {
-			x.Keep(id, fd) // also after a failure, to be closed
+		if made := x.udp.File(id); made != nil {
+			x.Put(id, made)
 		}
 	}
 	return err

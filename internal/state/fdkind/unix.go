@@ -353,17 +353,17 @@ func (pl *Plan) FreeNames(ctx context.Context) error {
 
 // makeUnix recreates the sockets that are gone, and empties the surviving ones.
 func makeUnix(x *Restorer) error {
-	x.unix = message.NewUnix(x.Sys, x.Root, x.Want, x.Bound)
+	x.unix = message.NewUnix(x.Sys, x.Store, x.Root, x.Want, x.Bound)
 	x.unix.BindInside = x.BindInside
 	for i := range x.Want {
-		if fd := x.FD(i + 1); fd >= 0 && x.Want[i].Unix != nil {
-			x.unix.Keep(i+1, fd)
+		if live := x.File(i + 1); live != nil && x.Want[i].Unix != nil {
+			x.unix.Keep(i+1, live)
 		}
 	}
 	err := x.unix.Make()
 	for id := 1; id <= len(x.Want); id++ {
-		if k := x.unix.Socket(id); k != nil && k.FD >= 0 {
-			x.Keep(id, k.FD) // also after a failure, to be closed
+		if k := x.unix.Socket(id); k != nil {
+			x.Put(id, k.File)
 		}
 	}
 	return err
@@ -372,7 +372,7 @@ func makeUnix(x *Restorer) error {
 // fillUnix resends the unread messages.
 func fillUnix(x *Restorer) error {
 	err := x.unix.Fill(func(id int) (int, error) {
-		if x.FD(id) < 0 {
+		if x.File(id) == nil {
 			return -1, fmt.Errorf("%w: no description %d", image.ErrCorrupt, id)
 		}
 		return x.FD(id), nil

@@ -1,7 +1,6 @@
 package message
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 
@@ -20,10 +19,10 @@ func (x *Unix) Fill(fd func(desc int) (int, error)) error {
 	for _, step := range []func(k *UnixSocket) error{fill, x.finish} {
 		for _, id := range x.ids {
 			k := x.sockets[id]
-			if k.FD < 0 {
+			if k.File == nil {
 				continue
 			}
-			if err := step(k); err != nil {
+			if err := errors.Join(step(k), x.store.Trim()); err != nil {
 				return fmt.Errorf("unix socket %s: %w", k.name(), err)
 			}
 		}
@@ -31,21 +30,21 @@ func (x *Unix) Fill(fd func(desc int) (int, error)) error {
 	return nil
 }
 
-// Close closes the temporary sockets; those that Make made are the caller's.
+// Close closes the temporary sockets; those that Make made stay in the store.
 func (x *Unix) Close() error {
 	var errs []error
 	for _, id := range x.ids {
-		if k := x.sockets[id]; k.stand >= 0 {
-			errs = append(errs, x.sys.Close(k.stand))
-			k.stand = -1
+		if k := x.sockets[id]; k.stand != nil {
+			errs = append(errs, k.stand.Close())
+			k.stand = nil
 		}
 	}
 	for name, l := range x.temporary {
-		errs = append(errs, x.sys.Close(l.FD))
+		errs = append(errs, l.File.Close())
 		delete(x.temporary, name)
 	}
-	for k, fd := range x.files {
-		errs = append(errs, x.sys.Close(fd))
+	for k, file := range x.files {
+		errs = append(errs, file.Close())
 		delete(x.files, k)
 	}
 	return errors.Join(errs...)
@@ -106,8 +105,8 @@ func (x *Unix) fill(k *UnixSocket, fd func(desc int) (int, error)) error {
 // sender returns the socket that sends message i of k's queue again, and whether
 // it is connected to k.
 func (x *Unix) sender(k *UnixSocket, i int, nobody *int) (fd int, connected bool, err error) {
-	if k.stand >= 0 {
-		return k.stand, true, nil
+	if k.stand != nil {
+		return k.stand.FD(), true, nil
 	}
 	peer := x.sockets[k.Want.Peer]
 	var from []byte
@@ -115,21 +114,21 @@ func (x *Unix) sender(k *UnixSocket, i int, nobody *int) (fd int, connected bool
 		from = k.Want.From[i]
 	}
 	if k.Want.Type != unix.SOCK_DGRAM || len(k.Want.Name) == 0 {
-		if peer == nil || peer.FD < 0 {
+		if peer == nil || peer.File == nil {
 			return -1, false, fmt.Errorf("%w: messages without a sender", image.ErrCorrupt)
 		}
-		return peer.FD, true, nil
+		return peer.File.FD(), true, nil
 	}
 	if len(from) > 0 {
-		for _, id := range x.ids {
-			if s := x.sockets[id]; s.FD >= 0 && s.Want.Type == unix.SOCK_DGRAM && bytes.Equal(s.Want.Name, from) {
-				return s.FD, x.sockets[s.Want.Peer] == k, nil
+		for _, s := range x.named[string(from)] {
+			if s.File != nil && s.Want.Type == unix.SOCK_DGRAM {
+				return s.File.FD(), x.sockets[s.Want.Peer] == k, nil
 			}
 		}
 		return -1, false, fmt.Errorf("%w: no socket has the name %q of a sender", image.ErrMismatch, from)
 	}
 	if peer != nil && peer.Want.Peer != 0 && x.sockets[peer.Want.Peer] == k && len(peer.Want.Name) == 0 {
-		return peer.FD, true, nil
+		return peer.File.FD(), true, nil
 	}
 	if *nobody < 0 {
 		if *nobody, err = x.sys.NewSocket(unix.AF_UNIX, unix.SOCK_DGRAM); err != nil {
@@ -160,25 +159,25 @@ const bufferSlack = 64 << 10
 // finish ends streams that had ended, and sets the options.
 func (x *Unix) finish(k *UnixSocket) error {
 	if k.Want.Reset { // Linux resets a connection whose other end is closed with unread data
-		if _, err := x.sys.Send(k.FD, []byte{0}); err != nil {
+		if _, err := x.sys.Send(k.File.FD(), []byte{0}); err != nil {
 			return err
 		}
 	}
-	if k.stand >= 0 {
-		err := x.sys.Close(k.stand)
-		if k.stand = -1; err != nil {
+	if k.stand != nil {
+		err := k.stand.Close()
+		if k.stand = nil; err != nil {
 			return err
 		}
 	}
 	if k.Want.ShutR {
-		if err := x.sys.Shutdown(k.FD, unix.SHUT_RD); err != nil {
+		if err := x.sys.Shutdown(k.File.FD(), unix.SHUT_RD); err != nil {
 			return err
 		}
 	}
 	if k.Want.ShutW {
-		if err := x.sys.Shutdown(k.FD, unix.SHUT_WR); err != nil {
+		if err := x.sys.Shutdown(k.File.FD(), unix.SHUT_WR); err != nil {
 			return err
 		}
 	}
-	return options(x.sys, k.FD, unix.AF_UNIX).All(k.Want.SocketOptions)
+	return options(x.sys, k.File.FD(), unix.AF_UNIX).All(k.Want.SocketOptions)
 }

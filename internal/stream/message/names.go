@@ -30,7 +30,7 @@ func (x *Unix) bind(k *UnixSocket) error {
 	case len(w.Name) == 0:
 		return nil
 	case w.Name[0] == 0:
-		return x.taken(x.sys.UnixBind(k.FD, w.Name))
+		return x.taken(x.sys.UnixBind(k.File.FD(), w.Name))
 	case w.Aside:
 		return x.bindAside(k)
 	case w.Deleted:
@@ -50,9 +50,9 @@ func (x *Unix) bindPath(k *UnixSocket, path string) error {
 		return err
 	}
 	if path != string(k.Want.Name) {
-		return x.taken(x.BindInside(k.FD, k.Want.Name))
+		return x.taken(x.BindInside(k.File.FD(), k.Want.Name))
 	}
-	return x.taken(x.sys.UnixBind(k.FD, k.Want.Name))
+	return x.taken(x.sys.UnixBind(k.File.FD(), k.Want.Name))
 }
 
 // bindAndDelete binds a socket to a path that no longer led to it, then removes the file and the
@@ -73,7 +73,7 @@ func (x *Unix) bindAndDelete(k *UnixSocket, path string) (err error) {
 	}
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err == nil {
-		x.files[k] = fd
+		x.files[k] = x.store.Keep(fd)
 	}
 	return errors.Join(err, unix.Unlink(path))
 }
@@ -95,8 +95,8 @@ func makeDirs(dir string) (made []string, err error) {
 
 // reach runs fn with a name that leads to k.
 func (x *Unix) reach(k *UnixSocket, fn func(name []byte) error) error {
-	if fd, ok := x.files[k]; ok {
-		return fn([]byte("/proc/self/fd/" + strconv.Itoa(fd)))
+	if file, ok := x.files[k]; ok {
+		return fn([]byte("/proc/self/fd/" + strconv.Itoa(file.FD())))
 	}
 	return x.where(k.Want.Name, k.Want.NameDir, func(path string) error { return fn([]byte(path)) })
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
@@ -130,29 +131,31 @@ func shutForWriting(sys *kernel.Sys, fd int, local netip.AddrPort) (bool, error)
 // UDP makes the UDP sockets of an image, by description, from 1.
 type UDP struct {
 	sys     *kernel.Sys
+	store   *fdstore.Store
 	sockets map[int]*udpSocket
+	byPort  map[uint16][]*udpSocket
 	ids     []int
 	shared  map[string]bool // addresses of sockets that are about to be closed
 }
 
 type udpSocket struct {
 	want          *image.UDPEnd
-	fd            int
+	file          *fdstore.File
 	kept          bool
 	local, remote netip.AddrPort // zero for none
 }
 
-// NewUDP returns the maker of the UDP sockets among descs.
+// NewUDP returns the maker of the UDP sockets among descs. New sockets belong to store.
 //
 // Expected errors: image.ErrCorrupt for an invalid address.
-func NewUDP(sys *kernel.Sys, descs []image.Description) (*UDP, error) {
-	x := &UDP{sys: sys, sockets: map[int]*udpSocket{}, shared: map[string]bool{}}
+func NewUDP(sys *kernel.Sys, store *fdstore.Store, descs []image.Description) (*UDP, error) {
+	x := &UDP{sys: sys, store: store, byPort: map[uint16][]*udpSocket{}, sockets: map[int]*udpSocket{}, shared: map[string]bool{}}
 	for i := range descs {
 		u := descs[i].UDP
 		if u == nil {
 			continue
 		}
-		k := &udpSocket{want: u, fd: -1}
+		k := &udpSocket{want: u}
 		for _, a := range []struct {
 			text string
 			to   *netip.AddrPort
@@ -165,15 +168,17 @@ func NewUDP(sys *kernel.Sys, descs []image.Description) (*UDP, error) {
 				return nil, fmt.Errorf("%w: udp address: %w", image.ErrCorrupt, err)
 			}
 		}
-		x.sockets[i+1] = k
+		x.sockets[i+1], x.byPort[k.local.Port()] = k, append(x.byPort[k.local.Port()], k)
 		x.ids = append(x.ids, i+1)
 	}
 	return x, nil
 }
 
-// Keep says that the live socket fd, bound to the right address, stays in the
+// Keep says that a live socket, bound to the right address, stays in the
 // place of a description.
-func (x *UDP) Keep(desc, fd int) { x.sockets[desc].fd, x.sockets[desc].kept = fd, true }
+func (x *UDP) Keep(desc int, live *fdstore.File) {
+	x.sockets[desc].file, x.sockets[desc].kept = live, true
+}
 
 // Yield lets the live socket fd, which is bound and about to be closed, share its address with the
 // socket that replaces it.
@@ -182,13 +187,12 @@ func (x *UDP) Yield(address string, fd int) error {
 	return x.sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
 }
 
-// FD returns the descriptor of a description that Make made, which is the
-// caller's; -1 for none.
-func (x *UDP) FD(desc int) int {
+// File returns the socket of a description, nil for none.
+func (x *UDP) File(desc int) *fdstore.File {
 	if k := x.sockets[desc]; k != nil {
-		return k.fd
+		return k.file
 	}
-	return -1
+	return nil
 }
 
 // Make creates the sockets that are missing, and empties those that exist.
@@ -198,7 +202,7 @@ func (x *UDP) FD(desc int) int {
 func (x *UDP) Make() error {
 	for _, id := range x.ids {
 		k := x.sockets[id]
-		if err := x.make(k); err != nil {
+		if err := errors.Join(x.make(k), x.store.Trim()); err != nil {
 			return fmt.Errorf("udp socket %s: %w", k.want.Local, err)
 		}
 	}
@@ -207,24 +211,24 @@ func (x *UDP) Make() error {
 
 func (x *UDP) make(k *udpSocket) (err error) {
 	if k.kept {
-		if err := options(x.sys, k.fd, k.want.Family).Quiet(); err != nil {
+		if err := options(x.sys, k.file.FD(), k.want.Family).Quiet(); err != nil {
 			return err
 		}
-		if err := drain(x.sys, k.fd, unix.SOCK_DGRAM); err != nil {
+		if err := drain(x.sys, k.file.FD(), unix.SOCK_DGRAM); err != nil {
 			return err
 		}
 		if !k.remote.IsValid() {
-			if _, err := x.sys.PeerName(k.fd); err == nil {
-				return x.sys.Disconnect(k.fd)
+			if _, err := x.sys.PeerName(k.file.FD()); err == nil {
+				return x.sys.Disconnect(k.file.FD())
 			}
 			return nil
 		}
-		return x.sys.Connect(k.fd, kernel.Sockaddr(k.want.Family, k.remote))
+		return x.sys.Connect(k.file.FD(), kernel.Sockaddr(k.want.Family, k.remote))
 	}
-	if k.fd, err = x.sys.NewSocket(k.want.Family, unix.SOCK_DGRAM); err != nil {
+	if k.file, err = x.store.Make(x.sys.NewSocket(k.want.Family, unix.SOCK_DGRAM)); err != nil {
 		return err
 	}
-	o := options(x.sys, k.fd, k.want.Family)
+	o := options(x.sys, k.file.FD(), k.want.Family)
 	if err := o.Write(k.want.SocketOptions); err != nil {
 		return err
 	}
@@ -239,7 +243,7 @@ func (x *UDP) make(k *udpSocket) (err error) {
 	if !k.remote.IsValid() {
 		return nil
 	}
-	return x.sys.Connect(k.fd, kernel.Sockaddr(k.want.Family, k.remote))
+	return x.sys.Connect(k.file.FD(), kernel.Sockaddr(k.want.Family, k.remote))
 }
 
 // isClient reports whether u is connected to another machine, which answers to whatever address u has.
@@ -257,18 +261,18 @@ func (x *UDP) bind(k *udpSocket) error {
 		reuse = 1 // finish takes it back
 	}
 	if reuse != 0 {
-		if err := x.sys.SetSockInt(k.fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, reuse); err != nil {
+		if err := x.sys.SetSockInt(k.file.FD(), unix.SOL_SOCKET, unix.SO_REUSEADDR, reuse); err != nil {
 			return err
 		}
 	}
 	if k.want.Away { // finish takes it back
-		if err := x.sys.SetSockInt(k.fd, unix.IPPROTO_IP, unix.IP_FREEBIND, 1); err != nil {
+		if err := x.sys.SetSockInt(k.file.FD(), unix.IPPROTO_IP, unix.IP_FREEBIND, 1); err != nil {
 			return err
 		}
 	}
-	err := x.sys.Bind(k.fd, kernel.Sockaddr(k.want.Family, k.local))
+	err := x.sys.Bind(k.file.FD(), kernel.Sockaddr(k.want.Family, k.local))
 	if errors.Is(err, unix.EADDRNOTAVAIL) && isClient(k.want) { // connect(2) chooses an address of this machine
-		err = x.sys.Bind(k.fd, kernel.Sockaddr(k.want.Family, kernel.AnyAddress(k.want.Family, k.local.Port())))
+		err = x.sys.Bind(k.file.FD(), kernel.Sockaddr(k.want.Family, kernel.AnyAddress(k.want.Family, k.local.Port())))
 	}
 	if errors.Is(err, unix.EADDRINUSE) {
 		return fmt.Errorf("another program has the address: %w", err)
@@ -280,21 +284,21 @@ func (x *UDP) bind(k *udpSocket) error {
 func (x *UDP) Fill() error {
 	for _, id := range x.ids {
 		k := x.sockets[id]
-		if k.fd < 0 {
+		if k.file == nil {
 			continue
 		}
 		for _, d := range k.want.Queue {
-			if err := x.send(k, d); err != nil {
+			if err := errors.Join(x.send(k, d), x.store.Trim()); err != nil {
 				return fmt.Errorf("udp socket %s: put back a datagram from %s: %w", k.want.Local, d.From, err)
 			}
 		}
 	}
 	for _, id := range x.ids {
 		k := x.sockets[id]
-		if k.fd < 0 {
+		if k.file == nil {
 			continue
 		}
-		if err := x.finish(k); err != nil {
+		if err := errors.Join(x.finish(k), x.store.Trim()); err != nil {
 			return fmt.Errorf("udp socket %s: %w", k.want.Local, err)
 		}
 	}
@@ -304,11 +308,11 @@ func (x *UDP) Fill() error {
 // finish sets what would have affected the datagrams that Fill sends.
 func (x *UDP) finish(k *udpSocket) error {
 	if how := shutdown(k.want.ShutR, k.want.ShutW); how >= 0 {
-		if err := x.sys.Shutdown(k.fd, how); err != nil && !errors.Is(err, unix.ENOTCONN) { // it is shut all the same
+		if err := x.sys.Shutdown(k.file.FD(), how); err != nil && !errors.Is(err, unix.ENOTCONN) { // it is shut all the same
 			return err
 		}
 	}
-	return options(x.sys, k.fd, k.want.Family).All(k.want.SocketOptions)
+	return options(x.sys, k.file.FD(), k.want.Family).All(k.want.SocketOptions)
 }
 
 // shutdown returns the argument of shutdown(2), -1 for none.
@@ -339,10 +343,9 @@ func (x *UDP) send(k *udpSocket, d image.Datagram) (err error) {
 	if from.Addr().Is6() {
 		family = unix.AF_INET6
 	}
-	for _, id := range x.ids {
-		s := x.sockets[id]
-		if s.fd >= 0 && s.local.Port() == from.Port() && (s.local.Addr() == from.Addr() || s.local.Addr().IsUnspecified()) {
-			fd, family = s.fd, s.want.Family
+	for _, s := range x.byPort[from.Port()] {
+		if s.file != nil && (s.local.Addr() == from.Addr() || s.local.Addr().IsUnspecified()) {
+			fd, family = s.file.FD(), s.want.Family
 			break
 		}
 	}

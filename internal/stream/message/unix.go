@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 )
 
 // DescribeUnix describes a unix socket, without its queue and its links to other
@@ -76,11 +78,11 @@ func accepted(u *image.UnixEnd) bool {
 // UnixSocket is a unix socket of an image that comes back.
 type UnixSocket struct {
 	Want *image.UnixEnd
-	// FD is our descriptor of a live socket that stays, or -1; Make fills it
-	// in. It is the caller's.
-	FD    int
-	stand int  // our stand-in for an other end that no process has; -1 for none
-	kept  bool // FD was given
+	// File is a live socket that stays, or nil; Make fills it in.
+	File  *fdstore.File
+	stand *fdstore.File // our stand-in for an other end that no process has
+	kept  bool          // File was given
+	waits bool          // in a listener's queue
 }
 
 // Unix makes the unix sockets of an image. Sockets are indexed by description,
@@ -90,29 +92,42 @@ type Unix struct {
 	BindInside func(fd int, name []byte) error
 
 	sys     *kernel.Sys
+	store   *fdstore.Store
 	root    string // of the processes, as we reach it
 	sockets map[int]*UnixSocket
-	ids     []int // ascending
+	ids     []int                    // ascending
+	named   map[string][]*UnixSocket // listeners and datagram sockets, by name
 	// mine says which names live sockets of the same processes have: their
 	// files may be replaced.
 	mine map[Bound]bool
 	// temporary are listeners for connections whose own listener is gone, by name.
 	temporary map[string]*UnixSocket
-	dirs      map[string]string   // by name: what it is relative to
-	files     map[*UnixSocket]int // O_PATH descriptors of the files of deleted names
+	dirs      map[string]string             // by name: what it is relative to
+	files     map[*UnixSocket]*fdstore.File // O_PATH descriptors of the files of deleted names
 }
 
 // NewUnix returns the maker of the unix sockets among descs, whose names are in the file
-// tree root. mine are names that live sockets of the same processes have, nil for none.
-func NewUnix(sys *kernel.Sys, root string, descs []image.Description, mine map[Bound]bool) *Unix {
+// tree root. mine are names that live sockets of the same processes have, nil for none. New
+// sockets belong to store.
+func NewUnix(sys *kernel.Sys, store *fdstore.Store, root string, descs []image.Description, mine map[Bound]bool) *Unix {
 	x := &Unix{sys: sys, root: root, sockets: map[int]*UnixSocket{}, mine: mine, temporary: map[string]*UnixSocket{}, dirs: map[string]string{}}
-	x.files = map[*UnixSocket]int{}
+	x.store, x.files, x.named = store, map[*UnixSocket]*fdstore.File{}, map[string][]*UnixSocket{}
 	for i := range descs {
 		if u := descs[i].Unix; u != nil {
-			x.sockets[i+1] = &UnixSocket{Want: u, FD: -1, stand: -1}
+			x.sockets[i+1] = &UnixSocket{Want: u}
 			x.ids = append(x.ids, i+1)
 			if len(u.Name) > 0 {
 				x.dirs[string(u.Name)] = u.NameDir
+			}
+			if u.Listen || u.Type == unix.SOCK_DGRAM {
+				x.named[string(u.Name)] = append(x.named[string(u.Name)], x.sockets[i+1])
+			}
+		}
+	}
+	for _, l := range x.sockets {
+		for _, id := range l.Want.Waiting {
+			if k := x.sockets[id]; k != nil {
+				k.waits = true
 			}
 		}
 	}
@@ -122,10 +137,10 @@ func NewUnix(sys *kernel.Sys, root string, descs []image.Description, mine map[B
 // Socket returns the socket of a description, nil for none.
 func (x *Unix) Socket(desc int) *UnixSocket { return x.sockets[desc] }
 
-// Keep says that the live socket fd stays in the place of a description.
-func (x *Unix) Keep(desc, fd int) {
+// Keep says that a live socket stays in the place of a description.
+func (x *Unix) Keep(desc int, live *fdstore.File) {
 	k := x.sockets[desc]
-	k.FD, k.kept = fd, true
+	k.File, k.kept = live, true
 }
 
 // Make creates the sockets that are missing, and empties those that exist.
@@ -137,7 +152,7 @@ func (x *Unix) Make() error {
 	for _, step := range []func(k *UnixSocket) error{x.empty, x.deleted, x.unconnected, x.connected, x.datagrams, x.waiting} {
 		for _, id := range x.ids {
 			k := x.sockets[id]
-			if err := step(k); err != nil {
+			if err := errors.Join(step(k), x.store.Trim()); err != nil {
 				return fmt.Errorf("unix socket %s: %w", k.name(), err)
 			}
 		}
@@ -162,16 +177,16 @@ func (x *Unix) empty(k *UnixSocket) error {
 	if !k.kept {
 		return nil
 	}
-	if err := options(x.sys, k.FD, unix.AF_UNIX).Quiet(); err != nil {
+	if err := options(x.sys, k.File.FD(), unix.AF_UNIX).Quiet(); err != nil {
 		return err
 	}
 	if !k.Want.Listen && k.Want.Type != unix.SOCK_DGRAM && k.Want.Peer == 0 {
 		return nil // it was never connected: reading is an error
 	}
 	if !k.Want.Listen {
-		return drain(x.sys, k.FD, k.Want.Type)
+		return drain(x.sys, k.File.FD(), k.Want.Type)
 	}
-	return x.sys.DrainBacklog(k.FD, func(int) error { return nil })
+	return x.sys.DrainBacklog(k.File.FD(), func(int) error { return nil })
 }
 
 // deleted is the variant of unconnected for sockets whose names were deleted. They come first, as
@@ -185,7 +200,7 @@ func (x *Unix) deleted(k *UnixSocket) error {
 
 // unconnected makes listeners, and sockets that have no other end (yet).
 func (x *Unix) unconnected(k *UnixSocket) (err error) {
-	if k.FD >= 0 {
+	if k.File != nil {
 		return nil
 	}
 	w := k.Want
@@ -193,51 +208,51 @@ func (x *Unix) unconnected(k *UnixSocket) (err error) {
 		w.Type == unix.SOCK_DGRAM && len(w.Name) == 0 && len(w.Remote) == 0 && (w.Peer != 0 || w.Gone)) {
 		return nil
 	}
-	if k.FD, err = x.sys.NewSocket(unix.AF_UNIX, w.Type); err != nil {
+	if k.File, err = x.store.Make(x.sys.NewSocket(unix.AF_UNIX, w.Type)); err != nil {
 		return err
 	}
 	if err := x.bind(k); err != nil || !w.Listen {
 		return err
 	}
-	return x.sys.Listen(k.FD, w.Backlog)
+	return x.sys.Listen(k.File.FD(), w.Backlog)
 }
 
 // listener returns the listener with a name, and makes a temporary one when there
 // is none.
 func (x *Unix) listener(name []byte, typ int) (*UnixSocket, error) {
-	for _, id := range x.ids {
-		if l := x.sockets[id]; l.Want.Listen && l.Want.Type == typ && bytes.Equal(l.Want.Name, name) {
+	for _, l := range x.named[string(name)] {
+		if l.Want.Listen && l.Want.Type == typ {
 			return l, nil
 		}
 	}
 	if l := x.temporary[string(name)]; l != nil {
 		return l, nil
 	}
-	l := &UnixSocket{FD: -1, stand: -1, Want: &image.UnixEnd{Type: typ}}
+	l := &UnixSocket{Want: &image.UnixEnd{Type: typ}}
 	l.Want.Name, l.Want.NameDir, l.Want.Listen, l.Want.Backlog = name, x.dirs[string(name)], true, 1
 	if l.Want.Mode = 0o600; name[0] != 0 {
 		err := x.where(name, l.Want.NameDir, func(path string) error { return unix.Lstat(path, &unix.Stat_t{}) })
 		l.Want.Deleted = err != nil
 	}
 	var err error
-	if l.FD, err = x.sys.NewSocket(unix.AF_UNIX, typ); err != nil {
+	if l.File, err = x.store.Make(x.sys.NewSocket(unix.AF_UNIX, typ)); err != nil {
 		return nil, err
 	}
 	x.temporary[string(name)] = l
 	if err := x.bind(l); err != nil {
 		return nil, err
 	}
-	return l, x.sys.Listen(l.FD, 1)
+	return l, x.sys.Listen(l.File.FD(), 1)
 }
 
 // connected makes streams and socketpairs, with both ends.
 func (x *Unix) connected(k *UnixSocket) error {
-	if k.FD >= 0 || x.waits(k) {
+	if k.File != nil || k.waits {
 		return nil
 	}
 	peer := x.sockets[k.Want.Peer]
 	if peer == nil {
-		peer = &UnixSocket{FD: -1, stand: -1, Want: &image.UnixEnd{Type: k.Want.Type}}
+		peer = &UnixSocket{Want: &image.UnixEnd{Type: k.Want.Type}}
 		peer.Want.Remote = k.Want.Name
 		// Any other name may belong to a server outside, such as a name service, and is not ours to bind.
 		if _, ours := x.dirs[string(k.Want.Remote)]; ours {
@@ -246,7 +261,7 @@ func (x *Unix) connected(k *UnixSocket) error {
 	}
 	err := x.pair(k, peer)
 	if x.sockets[k.Want.Peer] == nil {
-		k.stand = peer.FD
+		k.stand = peer.File
 	}
 	return err
 }
@@ -256,7 +271,7 @@ func (x *Unix) pair(k, peer *UnixSocket) error {
 	if len(k.Want.Name) == 0 && len(peer.Want.Name) == 0 {
 		fds, err := x.sys.SocketPair(k.Want.Type)
 		if err == nil {
-			k.FD, peer.FD = fds[0], fds[1]
+			k.File, peer.File = x.store.Keep(fds[0]), x.store.Keep(fds[1])
 		}
 		return err
 	}
@@ -270,57 +285,40 @@ func (x *Unix) pair(k, peer *UnixSocket) error {
 	if err := x.connect(client, l); err != nil {
 		return err
 	}
-	fd, ok, err := x.sys.Accept(l.FD)
+	fd, ok, err := x.sys.Accept(l.File.FD())
 	if err == nil && !ok {
 		err = unix.ECONNABORTED
 	}
 	if err == nil {
-		server.FD = fd
+		server.File = x.store.Keep(fd)
 	}
 	return err
 }
 
 // listens reports whether k has the name of a listener of the image.
 func (x *Unix) listens(k *UnixSocket) bool {
-	for _, id := range x.ids {
-		if l := x.sockets[id]; l.Want.Listen && len(k.Want.Name) > 0 && bytes.Equal(l.Want.Name, k.Want.Name) {
-			return true
-		}
-	}
-	return false
+	return len(k.Want.Name) > 0 && slices.ContainsFunc(x.named[string(k.Want.Name)], func(l *UnixSocket) bool { return l.Want.Listen })
 }
 
 // connect makes k and connects it to a listener.
 func (x *Unix) connect(k, l *UnixSocket) (err error) {
-	if k.FD, err = x.sys.NewSocket(unix.AF_UNIX, k.Want.Type); err != nil {
+	if k.File, err = x.store.Make(x.sys.NewSocket(unix.AF_UNIX, k.Want.Type)); err != nil {
 		return err
 	}
-	if err := x.sys.SetFileFlags(k.FD, unix.O_NONBLOCK); err != nil { // its own flags come later
+	if err := x.sys.SetFileFlags(k.File.FD(), unix.O_NONBLOCK); err != nil { // its own flags come later
 		return err
 	}
 	if err := x.bind(k); err != nil {
 		return err
 	}
-	return x.dial(k.FD, l)
-}
-
-// waits reports whether k waits in a listener's queue.
-func (x *Unix) waits(k *UnixSocket) bool {
-	for _, id := range x.ids {
-		for _, w := range x.sockets[id].Want.Waiting {
-			if x.sockets[w] == k {
-				return true
-			}
-		}
-	}
-	return false
+	return x.dial(k.File.FD(), l)
 }
 
 // waiting fills the queue of a listener.
 func (x *Unix) waiting(l *UnixSocket) error {
 	for _, id := range l.Want.Waiting {
 		k := x.sockets[id]
-		if k == nil || k.FD >= 0 {
+		if k == nil || k.File != nil {
 			return fmt.Errorf("%w: socket %d waits to be accepted", image.ErrCorrupt, id)
 		}
 		if err := x.connect(k, l); err != nil {
@@ -338,7 +336,7 @@ func (x *Unix) datagrams(k *UnixSocket) error {
 	}
 	if len(w.Remote) == 0 {
 		if k.kept && w.Peer == 0 && !w.Gone {
-			return x.sys.Disconnect(k.FD)
+			return x.sys.Disconnect(k.File.FD())
 		}
 		return nil
 	}
@@ -347,9 +345,9 @@ func (x *Unix) datagrams(k *UnixSocket) error {
 		to = &UnixSocket{Want: &image.UnixEnd{}}
 		to.Want.Name, to.Want.NameDir = w.Remote, cmp.Or(x.dirs[string(w.Remote)], w.NameDir)
 	}
-	err := x.dial(k.FD, to)
+	err := x.dial(k.File.FD(), to)
 	if x.sockets[w.Peer] == nil && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ECONNREFUSED)) {
-		return x.sys.Disconnect(k.FD) // that program is not here: sending fails, as after its end
+		return x.sys.Disconnect(k.File.FD()) // that program is not here: sending fails, as after its end
 	}
 	return err
 }

@@ -1,10 +1,12 @@
 package sockopt
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -17,21 +19,64 @@ type Socket struct {
 	Sys    *kernel.Sys
 	FD     int
 	Kind   Kind
-	Family int // AF_INET, AF_INET6, AF_UNIX, AF_NETLINK, AF_PACKET
+	Family int    // AF_INET, AF_INET6, AF_UNIX, AF_NETLINK, AF_PACKET
+	Known  *Known // may be nil
+}
+
+// Known lets sockets with equal options share one map, which nobody may change then. The zero value is empty. It
+// is safe for concurrent use.
+type Known struct {
+	mu   sync.RWMutex
+	maps map[string]map[string]int // by the options and their values
+}
+
+// value is an option as it was read.
+type value struct {
+	name string
+	n    int
+}
+
+func (k *Known) share(values []value) map[string]int {
+	key := make([]byte, 0, 1024)
+	if k != nil {
+		for _, v := range values {
+			key = binary.AppendVarint(append(append(key, v.name...), 0), int64(v.n))
+		}
+		k.mu.RLock()
+		m := k.maps[string(key)]
+		if k.mu.RUnlock(); m != nil {
+			return m
+		}
+	}
+	m := make(map[string]int, len(values))
+	for _, v := range values {
+		m[v.name] = v.n
+	}
+	if k != nil {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		if k.maps == nil {
+			k.maps = map[string]map[string]int{}
+		}
+		k.maps[string(key)] = m
+	}
+	return m
 }
 
 // Read returns the options, without those that this kernel does not know. why is not
 // empty when there is one that cannot come back.
 func (s Socket) Read() (o image.SocketOptions, why string, err error) {
-	o.Options = make(map[string]int, 64)
-	for _, list := range [][]option{options(), others()} {
-		if err := s.read(list, o.Options); err != nil {
-			return o, "", err
-		}
+	values, err := s.read(options(), make([]value, 0, 80))
+	if err == nil {
+		values, err = s.read(others(), values)
 	}
-	if err := s.readTimes(o.Options); err != nil {
+	if err == nil {
+		values, err = s.readTimes(values)
+	}
+	if err != nil {
 		return o, "", err
 	}
+	o.Options = s.Known.share(values)
 	o.Settings, why, err = s.readSettings()
 	return o, why, err
 }
@@ -39,26 +84,23 @@ func (s Socket) Read() (o image.SocketOptions, why string, err error) {
 // Numbers returns the options of Read that are restored exactly. It omits buffer sizes, which a host
 // may limit, and times, which a host rounds to its ticks.
 func (s Socket) Numbers() (map[string]int, error) {
-	now := map[string]int{}
-	if err := s.read(options(), now); err != nil {
-		return nil, err
-	}
-	return now, nil
+	values, err := s.read(options(), nil)
+	return s.Known.share(values), err
 }
 
-func (s Socket) read(list []option, to map[string]int) error {
+func (s Socket) read(list []option, to []value) ([]value, error) {
 	for i := range list {
 		o := &list[i]
 		if !o.applies(s.Kind, s.Family) {
 			continue
 		}
 		if v, err := s.number(o); err == nil {
-			to[o.name] = v
+			to = append(to, value{o.name, v})
 		} else if !Unknown(err) {
-			return fmt.Errorf("option %s: %w", o.name, err)
+			return nil, fmt.Errorf("option %s: %w", o.name, err)
 		}
 	}
-	return nil
+	return to, nil
 }
 
 func (s Socket) number(o *option) (int, error) {
@@ -82,26 +124,27 @@ const (
 	sndTimeo = "sndtimeo_us"
 )
 
-func timeouts() map[string]int {
-	return map[string]int{rcvTimeo: unix.SO_RCVTIMEO, sndTimeo: unix.SO_SNDTIMEO}
+func timeouts() [2]value {
+	return [2]value{{rcvTimeo, unix.SO_RCVTIMEO}, {sndTimeo, unix.SO_SNDTIMEO}}
 }
 
-func (s Socket) readTimes(to map[string]int) error {
+func (s Socket) readTimes(to []value) ([]value, error) {
 	on, sec, err := s.Sys.SockLinger(s.FD)
 	if err != nil {
-		return fmt.Errorf("option %s: %w", linger, err)
+		return nil, fmt.Errorf("option %s: %w", linger, err)
 	}
-	if to[linger] = -1; on {
-		to[linger] = sec
+	if !on {
+		sec = -1
 	}
-	for name, opt := range timeouts() {
-		us, err := s.Sys.SockTimeout(s.FD, opt)
+	to = append(to, value{linger, sec})
+	for _, o := range timeouts() {
+		us, err := s.Sys.SockTimeout(s.FD, o.n)
 		if err != nil {
-			return fmt.Errorf("option %s: %w", name, err)
+			return nil, fmt.Errorf("option %s: %w", o.name, err)
 		}
-		to[name] = int(us)
+		to = append(to, value{o.name, int(us)})
 	}
-	return nil
+	return to, nil
 }
 
 // Write sets what the socket must have before its queues are filled. Sizes of buffers,
@@ -123,10 +166,10 @@ func (s Socket) Write(want image.SocketOptions) error {
 			return fmt.Errorf("option %s: %w", linger, err)
 		}
 	}
-	for name, opt := range timeouts() {
-		if v, ok := want.Options[name]; ok {
-			if err := s.Sys.SetSockTimeout(s.FD, opt, int64(v)); err != nil {
-				return fmt.Errorf("option %s: %w", name, err)
+	for _, o := range timeouts() {
+		if v, ok := want.Options[o.name]; ok {
+			if err := s.Sys.SetSockTimeout(s.FD, o.n, int64(v)); err != nil {
+				return fmt.Errorf("option %s: %w", o.name, err)
 			}
 		}
 	}
@@ -135,17 +178,28 @@ func (s Socket) Write(want image.SocketOptions) error {
 
 // checkNames refuses options that only a newer release knows.
 func (s Socket) checkNames(want image.SocketOptions) error {
-	known := map[string]bool{linger: true, rcvTimeo: true, sndTimeo: true, device: true, filter: true, groups: true, sticky: true}
-	for _, o := range slices.Concat(options(), others(), interfaces(), slices.Collect(maps.Keys(s.byteOptions()))) {
-		known[o.name] = true
-	}
-	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(want.Options)), maps.Keys(want.Settings)) {
+	known := names()
+	for name := range want.Options {
 		if !known[name] {
+			return image.Unknown("socket option %q", name)
+		}
+	}
+	for name := range want.Settings {
+		if !known[name] && !slices.ContainsFunc(slices.Collect(maps.Keys(s.byteOptions())), func(o option) bool { return o.name == name }) {
 			return image.Unknown("socket option %q", name)
 		}
 	}
 	return nil
 }
+
+// names are the keys that do not depend on the socket.
+var names = sync.OnceValue(func() map[string]bool {
+	known := map[string]bool{linger: true, rcvTimeo: true, sndTimeo: true, device: true, filter: true, groups: true, sticky: true}
+	for _, o := range slices.Concat(options(), others(), interfaces()) {
+		known[o.name] = true
+	}
+	return known
+})
 
 // Quiet resets, until Finish, the options that would change or hold back messages
 // while the queues of a live socket are filled.

@@ -176,7 +176,7 @@ func netlinkOptions() []option {
 }
 
 // others are read here and set by the callers.
-func others() []option {
+var others = sync.OnceValue(func() []option {
 	return []option{
 		{name: ReuseAddr, level: unix.SOL_SOCKET, opt: unix.SO_REUSEADDR, on: all},
 		{name: SndBuf, level: unix.SOL_SOCKET, opt: unix.SO_SNDBUF, on: all},
@@ -186,7 +186,7 @@ func others() []option {
 		{name: FastOpen, level: unix.IPPROTO_TCP, opt: unix.TCP_FASTOPEN, on: Listen},
 		{name: maxSeg, level: unix.IPPROTO_TCP, opt: unix.TCP_MAXSEG, on: Listen},
 	}
-}
+})
 
 func (o *option) applies(kind Kind, family int) bool {
 	if kind == Raw && o.level != unix.IPPROTO_UDP || kind == Packet && o.level == unix.SOL_SOCKET {

@@ -128,16 +128,19 @@ func (pl *Plan) Supply(ctx context.Context, back *stream.Restored) error {
 	for i := range pl.Descs {
 		switch d := &pl.Descs[i]; {
 		case d.Want.TCP != nil && back != nil:
-			if fd, ok := back.Socket(d.Want.TCP.Cookie); ok {
-				pl.ours.Lend(i+1, fd)
+			if file := back.Socket(d.Want.TCP.Cookie); file != nil {
+				pl.ours.LendFile(i+1, file)
 			}
 		case d.Live != nil:
 			o := d.Live.Holders[0]
 			fd, err := o.Dup()
+			if err == nil {
+				pl.ours.Keep(i+1, fd)
+				err = pl.ours.Trim()
+			}
 			if err != nil {
 				return fmt.Errorf("%v: %w", o, err)
 			}
-			pl.ours.Keep(i+1, fd)
 		}
 	}
 	return pl.FreeNames(ctx)

@@ -101,7 +101,7 @@ func (pl *filePlan) openObjectOf(id int) (_ int, err error) {
 	d := &pl.Descs[id-1]
 	w, sys := d.Want, pl.ours.Sys
 	for i, x := range pl.Descs {
-		if x.Want.Object == w.Object && pl.ours.FD(i+1) >= 0 {
+		if x.Want.Object == w.Object && pl.ours.Has(i+1) {
 			return sys.Reopen(pl.ours.FD(i+1), w.Flags&process.FixedFlags)
 		}
 	}

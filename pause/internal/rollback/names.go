@@ -149,11 +149,11 @@ func finishNames(wanted map[string]bool, root string, pl *filePlan) error {
 	}
 	open := func(path string, flags int, mode uint32) (int, error) { return image.OpenPath(root, path, flags, mode) }
 	for i, d := range pl.Descs {
-		if !fdkind.IsNamed(d.Want) || pl.ours.FD(i+1) < 0 || !wanted[d.Want.Path] {
+		if !fdkind.IsNamed(d.Want) || !pl.ours.Has(i+1) || !wanted[d.Want.Path] {
 			continue
 		}
 		var st unix.Stat_t
-		if err := unix.Fstat(pl.ours.FD(i+1), &st); err != nil {
+		if err := errors.Join(unix.Fstat(pl.ours.FD(i+1), &st), pl.ours.Trim()); err != nil {
 			return err
 		}
 		if !object.Leads(root, d.Want.Path, &st) {

@@ -2,6 +2,7 @@ package rollback
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -36,7 +37,7 @@ func (rb *Rollback) rollBackObjects(ctx context.Context, pl *filePlan) error {
 		case o.Kind == image.ObjectMapped && rb.cfg.Files == job.FilesSave:
 			err = rb.rollBackKept(ctx, pl, o)
 		}
-		if err == nil {
+		if err = errors.Join(err, pl.ours.Trim()); err == nil {
 			continue
 		}
 		if err = fmt.Errorf("%s %s: %w", o.Kind, o.Name, err); len(ranks) == 0 {
@@ -80,10 +81,11 @@ func (rb *Rollback) rollBackHeld(ctx context.Context, pl *filePlan, id int) erro
 func (pl *filePlan) openObject(id int) (*object.Access, error) {
 	last := -1
 	for i, d := range pl.Descs {
-		f, ours := d.Want.File, pl.ours.FD(i+1)
-		if ours < 0 || f == nil || (fdkind.FileKey{Dev: f.Dev, Ino: f.Ino}) != pl.snap.Objects[id-1].Key {
+		f := d.Want.File
+		if !pl.ours.Has(i+1) || f == nil || (fdkind.FileKey{Dev: f.Dev, Ino: f.Ino}) != pl.snap.Objects[id-1].Key {
 			continue
 		}
+		ours := pl.ours.FD(i + 1)
 		if fd, err := pl.ours.Sys.Reopen(ours, unix.O_RDWR); err == nil {
 			return object.FromFD(fd), nil
 		}
