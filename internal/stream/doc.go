@@ -6,6 +6,10 @@
 // cooperate and nothing needs root: CAP_NET_ADMIN in the user namespace that
 // owns the pod's network namespace is enough.
 //
+// All ranks together may have more sockets than one process may open. So the sockets are in a
+// fdstore.Store, and each step borrows a few at a time on every core: at a checkpoint from the processes,
+// in a recovery from the store's shelves.
+//
 // # Checkpoint
 //
 //	set, err := streams.Scan(ctx, procs)   // op freeze: marks := set.Marks()
@@ -25,10 +29,10 @@
 //
 // # Recovery
 //
-//	live, err := streams.Scan(ctx, procs)             // op stop; nil for a new pod
+//	live, err := streams.ScanForRestore(ctx, procs)   // op stop; nil for a new pod
 //	back, err := streams.Restore(ctx, rec, live, gen) // op rollback, restore
-//	fd, ok := back.Socket(cookie)                     // for a process that lacks it
-//	err = Install(ctx, frozen, items)                 // often nothing
+//	file := back.Socket(cookie)                       // for a process that lacks it
+//	err = Install(ctx, frozen, files, items)          // often nothing
 //	rec = back.Record()                               // identities as they are now
 //	err = back.Release(ctx)                           // op release, after the barrier
 //	err = back.Close()                                // before the ranks go on
@@ -88,5 +92,5 @@
 // # Concurrency
 //
 // A Set or Restored belongs to one goroutine at a time; Streams is safe for
-// concurrent use. No goroutine outlives a call.
+// concurrent use. Only the shelves of its store outlive a call, until Close.
 package stream

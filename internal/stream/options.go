@@ -20,7 +20,9 @@ func options(sys *kernel.Sys, fd, family int, listener bool) sockopt.Socket {
 }
 
 func (k *socket) options() sockopt.Socket {
-	return options(k.sys, k.fd(), k.want.Family, k.want.State == stateListen)
+	o := options(k.sys, k.fd(), k.want.Family, k.listens())
+	o.Known, o.New = k.known, k.known != nil && k.fresh && !k.tried
+	return o
 }
 
 // bufferSlack is what a queue needs beside the bytes: the kernel's bookkeeping

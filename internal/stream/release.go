@@ -72,7 +72,8 @@ func (k *socket) refill(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := k.options().Finish(k.want.SocketOptions); err != nil {
+	err := k.options().Finish(k.want.SocketOptions)
+	if k.tried = true; err != nil {
 		return err
 	}
 	return k.lockBuffers()

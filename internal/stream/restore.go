@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
+	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
 // Restored are the sockets of an epoch, put back and silent: nothing is sent
@@ -44,6 +45,8 @@ type socket struct {
 	cookie   uint64 // of the socket as it now is
 	sent     int    // bytes of want.Send (of a tree: want.Recv) written by Release
 	released bool
+	known    *sockopt.Known // nil in a tree, where sockets inherit options from listeners
+	tried    bool           // Release has set options
 
 	// Of trees.
 	peer  *socket
@@ -85,11 +88,13 @@ func (s *Streams) Restore(ctx context.Context, rec *Record, live *Set, gen uint6
 	if err := errors.Join(s.promoted.giveUp(), live.silence(ctx, rec)); err != nil {
 		return nil, err
 	}
+	var known sockopt.Known
 	for _, e := range rec.Ends {
 		k, err := r.add(e, gen)
 		if err != nil {
 			return nil, err
 		}
+		k.known = &known
 		if l := live.byCookie[e.TCP.Cookie]; l != nil && l.reusable(e.TCP) {
 			k.keep(l)
 		}

@@ -108,7 +108,7 @@ func (s *Streams) scan(ctx context.Context, procs []Process, whole bool) (_ *Set
 			err = e.describeOptions(&known)
 		}
 		if is && err == nil {
-			err = cmp.Or(e.inspect(), s.part(e))
+			err = cmp.Or(e.noteOver(), s.part(e))
 			e.greeting = whole && s.promoted.awaitsGreeting(e)
 		}
 		if err != nil {
@@ -225,44 +225,31 @@ func (set *Set) index(places []place) {
 	}
 }
 
-// identify reports whether e is a TCP socket, and then reads its cookie, which is never 0.
+// identify reports whether e is a TCP socket, and then reads its state and its cookie, which is never 0.
 func (e *end) identify() (bool, error) {
-	proto, err := e.tcpProtocol()
-	if proto == unix.IPPROTO_MPTCP && err == nil {
-		if err = e.describeState(); e.tcp.State != stateListen {
-			e.refuse("multipath TCP is not supported", false)
-			return false, err
-		}
-		proto = unix.IPPROTO_TCP // its clients speak either; it comes back as a plain listener
-	}
-	if proto != unix.IPPROTO_TCP || err != nil {
+	proto, err := e.sys.SockInt(e.fd(), unix.SOL_SOCKET, unix.SO_PROTOCOL)
+	if err != nil || proto != unix.IPPROTO_TCP && proto != unix.IPPROTO_MPTCP {
 		return false, err
+	}
+	if e.tcp.Family, err = e.sys.SockInt(e.fd(), unix.SOL_SOCKET, unix.SO_DOMAIN); e.tcp.Family != unix.AF_INET && e.tcp.Family != unix.AF_INET6 {
+		return false, err
+	}
+	if err := e.describeState(); sockopt.Unknown(err) { // a raw socket may have the protocol of TCP, too
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	// The clients of a multipath listener speak either; it comes back as a plain one.
+	if proto == unix.IPPROTO_MPTCP && e.tcp.State != stateListen {
+		e.refuse("multipath TCP is not supported", false)
+		return false, nil
 	}
 	e.tcp.Cookie, err = e.sys.SockCookie(e.fd())
 	return true, err
 }
 
-// tcpProtocol returns the protocol of an internet stream socket, else 0.
-func (e *end) tcpProtocol() (int, error) {
-	domain, err := e.sys.SockInt(e.fd(), unix.SOL_SOCKET, unix.SO_DOMAIN)
-	if err != nil || domain != unix.AF_INET && domain != unix.AF_INET6 {
-		return 0, err
-	}
-	if typ, err := e.sys.SockInt(e.fd(), unix.SOL_SOCKET, unix.SO_TYPE); err != nil || typ != unix.SOCK_STREAM {
-		return 0, err // a raw socket may have the protocol of TCP, too
-	}
-	e.tcp.Family = domain
-	return e.sys.SockInt(e.fd(), unix.SOL_SOCKET, unix.SO_PROTOCOL)
-}
-
-// describe reads state and addresses.
+// describe reads the addresses.
 func (e *end) describe() (err error) {
-	if err := e.describeState(); err != nil {
-		return err
-	}
-	if e.flags, err = e.sys.FileFlags(e.fd()); err != nil {
-		return err
-	}
 	if e.local, err = kernel.AddrOf(e.sys.SockName(e.fd())); err != nil {
 		return err
 	}
@@ -286,6 +273,9 @@ func (e *end) describe() (err error) {
 
 func (e *end) describeOptions(known *sockopt.Known) (err error) {
 	o := options(e.sys, e.fd(), e.tcp.Family, e.tcp.State == stateListen)
+	if e.flags, err = e.sys.FileFlags(e.fd()); err != nil {
+		return err
+	}
 	o.Known = known
 	var why string
 	if e.tcp.SocketOptions, why, err = o.Read(); err != nil {
@@ -294,8 +284,10 @@ func (e *end) describeOptions(known *sockopt.Known) (err error) {
 	if why != "" {
 		e.refuse(why, false)
 	}
-	e.tcp.Congestion, err = e.sys.SockString(e.fd(), unix.IPPROTO_TCP, unix.TCP_CONGESTION)
-	return err
+	if e.tcp.Congestion, err = e.sys.SockString(e.fd(), unix.IPPROTO_TCP, unix.TCP_CONGESTION); err != nil {
+		return err
+	}
+	return e.inspect()
 }
 
 // describeState reads the fields that come from tcp_info.
@@ -354,16 +346,24 @@ func (e *end) inspect() error {
 		e.refuse("a peek offset is not supported", false)
 	}
 	if e.tcp.State == stateClose {
-		ready, err := e.sys.Poll(e.fd(), unix.POLLRDHUP, 0)
-		e.over = ready&unix.POLLRDHUP != 0 && e.local.Port() != 0
-		e.tcp.Reset = e.over && ready&unix.POLLERR != 0
-		return err
+		return nil
 	}
 	// MSG_OOB fails with EINVAL when no urgent byte is waiting or announced.
 	if _, err := e.sys.Peek(e.fd(), make([]byte, 1), unix.MSG_OOB); err == nil {
 		e.refuse("urgent data is not supported", true)
 	}
 	return nil
+}
+
+// noteOver finds out whether a closed socket was a connection.
+func (e *end) noteOver() error {
+	if e.tcp.State != stateClose {
+		return nil
+	}
+	ready, err := e.sys.Poll(e.fd(), unix.POLLRDHUP, 0)
+	e.over = ready&unix.POLLRDHUP != 0 && e.local.Port() != 0
+	e.tcp.Reset = e.over && ready&unix.POLLERR != 0
+	return err
 }
 
 func (e *end) flow() Flow { return Flow{Local: e.tcp.Local, Remote: e.tcp.Remote} }

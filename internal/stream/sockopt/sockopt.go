@@ -1,7 +1,6 @@
 package sockopt
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -21,46 +20,7 @@ type Socket struct {
 	Kind   Kind
 	Family int    // AF_INET, AF_INET6, AF_UNIX, AF_NETLINK, AF_PACKET
 	Known  *Known // may be nil
-}
-
-// Known lets sockets with equal options share one map, which nobody may change then. The zero value is empty. It
-// is safe for concurrent use.
-type Known struct {
-	mu   sync.RWMutex
-	maps map[string]map[string]int // by the options and their values
-}
-
-// value is an option as it was read.
-type value struct {
-	name string
-	n    int
-}
-
-func (k *Known) share(values []value) map[string]int {
-	key := make([]byte, 0, 1024)
-	if k != nil {
-		for _, v := range values {
-			key = binary.AppendVarint(append(append(key, v.name...), 0), int64(v.n))
-		}
-		k.mu.RLock()
-		m := k.maps[string(key)]
-		if k.mu.RUnlock(); m != nil {
-			return m
-		}
-	}
-	m := make(map[string]int, len(values))
-	for _, v := range values {
-		m[v.name] = v.n
-	}
-	if k != nil {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		if k.maps == nil {
-			k.maps = map[string]map[string]int{}
-		}
-		k.maps[string(key)] = m
-	}
-	return m
+	New    bool   // nothing has set its options but Write and Finish, once each; for Known
 }
 
 // Read returns the options, without those that this kernel does not know. why is not
@@ -95,7 +55,7 @@ func (s Socket) read(list []option, to []value) ([]value, error) {
 			continue
 		}
 		if v, err := s.number(o); err == nil {
-			to = append(to, value{o.name, v})
+			to = append(to, value{o, v})
 		} else if !Unknown(err) {
 			return nil, fmt.Errorf("option %s: %w", o.name, err)
 		}
@@ -124,9 +84,10 @@ const (
 	sndTimeo = "sndtimeo_us"
 )
 
-func timeouts() [2]value {
-	return [2]value{{rcvTimeo, unix.SO_RCVTIMEO}, {sndTimeo, unix.SO_SNDTIMEO}}
-}
+// times are the options that are no plain numbers in the kernel: SO_LINGER, and then the timeouts.
+var times = sync.OnceValue(func() []*option {
+	return []*option{{name: linger}, {name: rcvTimeo, opt: unix.SO_RCVTIMEO}, {name: sndTimeo, opt: unix.SO_SNDTIMEO}}
+})
 
 func (s Socket) readTimes(to []value) ([]value, error) {
 	on, sec, err := s.Sys.SockLinger(s.FD)
@@ -136,13 +97,13 @@ func (s Socket) readTimes(to []value) ([]value, error) {
 	if !on {
 		sec = -1
 	}
-	to = append(to, value{linger, sec})
-	for _, o := range timeouts() {
-		us, err := s.Sys.SockTimeout(s.FD, o.n)
+	to = append(to, value{times()[0], sec})
+	for _, o := range times()[1:] {
+		us, err := s.Sys.SockTimeout(s.FD, o.opt)
 		if err != nil {
 			return nil, fmt.Errorf("option %s: %w", o.name, err)
 		}
-		to = append(to, value{o.name, int(us)})
+		to = append(to, value{o, int(us)})
 	}
 	return to, nil
 }
@@ -161,14 +122,14 @@ func (s Socket) Write(want image.SocketOptions) error {
 		// the kernel rejects cannot have been set by the program.
 		_ = s.set(&option{name: maxSeg, level: unix.IPPROTO_TCP, opt: unix.TCP_MAXSEG}, v)
 	}
-	if v, ok := want.Options[linger]; ok {
+	if v, ok := want.Options[linger]; ok && (v >= 0 || !s.New) {
 		if err := s.Sys.SetSockLinger(s.FD, v >= 0, max(v, 0)); err != nil {
 			return fmt.Errorf("option %s: %w", linger, err)
 		}
 	}
-	for _, o := range timeouts() {
-		if v, ok := want.Options[o.name]; ok {
-			if err := s.Sys.SetSockTimeout(s.FD, o.n, int64(v)); err != nil {
+	for _, o := range times()[1:] {
+		if v, ok := want.Options[o.name]; ok && (v != 0 || !s.New) {
+			if err := s.Sys.SetSockTimeout(s.FD, o.opt, int64(v)); err != nil {
 				return fmt.Errorf("option %s: %w", o.name, err)
 			}
 		}
@@ -228,25 +189,51 @@ func (s Socket) Finish(want image.SocketOptions) error {
 }
 
 func (s Socket) write(want map[string]int, late bool) error {
-	list := options()
+	list, values := options(), make([]value, 0, 64)
 	for i := range list {
 		o := &list[i]
-		if v, ok := want[o.name]; ok && o.late == late && o.applies(s.Kind, s.Family) {
-			if err := s.set(o, v); err != nil {
-				return err
-			}
+		if o.late != late || !o.applies(s.Kind, s.Family) {
+			continue
+		}
+		if v, ok := want[o.name]; ok {
+			values = append(values, value{o, v})
 		}
 	}
-	return nil
+	if s.New && s.Known != nil {
+		return s.Known.writeNew(s, values)
+	}
+	_, err := s.setAll(values)
+	return err
+}
+
+// setAll returns the values that differed.
+func (s Socket) setAll(values []value) (differed []value, _ error) {
+	for _, v := range values {
+		if s.has(v) {
+			continue
+		}
+		if err := s.force(v); err != nil {
+			return nil, err
+		}
+		differed = append(differed, v)
+	}
+	return differed, nil
 }
 
 // set sets an option only when it differs, which avoids the need for privilege in many cases.
 func (s Socket) set(o *option, want int) error {
-	if have, err := s.number(o); err == nil && have == want {
-		return nil
-	}
-	if err := s.Sys.SetSockInt(s.FD, o.level, o.opt, want); err != nil && !Unknown(err) {
-		return fmt.Errorf("option %s to %d: %w", o.name, want, err)
+	_, err := s.setAll([]value{{o, want}})
+	return err
+}
+
+func (s Socket) has(v value) bool {
+	have, err := s.number(v.option)
+	return err == nil && have == v.n
+}
+
+func (s Socket) force(v value) error {
+	if err := s.Sys.SetSockInt(s.FD, v.level, v.opt, v.n); err != nil && !Unknown(err) {
+		return fmt.Errorf("option %s to %d: %w", v.name, v.n, err)
 	}
 	return nil
 }
