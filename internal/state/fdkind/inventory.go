@@ -158,6 +158,7 @@ type Inventory struct {
 // those that it overrides.
 func (t *Inventory) Survey() error {
 	t.pipes, t.waiting = map[uint64]bool{}, map[uint64]bool{}
+	t.refuseFull()
 	for _, k := range slices.Backward(All) {
 		if k.Survey == nil {
 			continue
@@ -167,6 +168,18 @@ func (t *Inventory) Survey() error {
 		}
 	}
 	return nil
+}
+
+// refuseFull refuses processes that a restart under our limit could not give their last descriptor: see stream.Install.
+func (t *Inventory) refuseFull() {
+	var limit unix.Rlimit
+	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) // cannot fail
+	open := map[*Process]uint64{}
+	for _, o := range t.Files {
+		if open[o.P]++; open[o.P] == limit.Max {
+			t.RefuseForNow(o, "the process has all %d descriptors open that ulimit -Hn permits, and a restart needs one more: raise the limit", limit.Max)
+		}
+	}
 }
 
 // AddDescription adds the description of which o is the first holder.
