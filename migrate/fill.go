@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"runtime"
 	"slices"
 	"time"
 
@@ -157,16 +156,10 @@ func writeZeroes(ctx context.Context, workers int, list []kernel.Range, write fu
 	return g.Wait()
 }
 
-// minWorkers keep a disk busy, however few cores there are.
-const minWorkers = 4
-
-// allWorkers is how many goroutines read and store pages: one for each core, as the ranks do not run yet.
-func allWorkers() int { return max(minWorkers, runtime.GOMAXPROCS(0)) }
-
-// share returns the part of allWorkers for some of the bytes that are stored at the same time, so that large and
+// share returns the part of image.Workers for some of the bytes that are stored at the same time, so that large and
 // small processes end together. With two, one reads while the other stores.
 func share(some, all int64) int {
-	return max(2, int(math.Ceil(float64(allWorkers())*float64(some)/float64(max(1, some, all)))))
+	return max(2, int(math.Ceil(float64(image.Workers())*float64(some)/float64(max(1, some, all)))))
 }
 
 // lockMemory locks what was locked, as far as that is permitted.

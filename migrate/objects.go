@@ -148,7 +148,7 @@ func objectContents(ctx context.Context, cfg *Config, o *image.Object, pages *im
 	if len(placement.Of(o.Placement)) == 0 {
 		zeroes = nil
 	}
-	workers := cmp.Or(cfg.Workers, allWorkers())
+	workers := cmp.Or(cfg.Workers, image.Workers())
 	return kernel.Joined(slices.Concat(data, zeroes)), func(write func(uint64, []byte) error) error {
 		err := pages.Each(ctx, workers, func(r image.Run, data []byte) error {
 			if r.Zero {

@@ -265,7 +265,7 @@ func (b *builder) check(ctx context.Context) (stamps map[string]stamp, err error
 		return nil, err
 	}
 	if !b.cfg.Verified {
-		if err := b.r.Verify(ctx, cmp.Or(b.cfg.Workers, allWorkers())); err != nil {
+		if err := b.r.Verify(ctx, cmp.Or(b.cfg.Workers, image.Workers())); err != nil {
 			return nil, err
 		}
 	}

@@ -296,7 +296,7 @@ func OutlineOf(r, before *image.Reader) (*bulk.Outline, error) {
 func (s *Standby) Load(ctx context.Context, r *image.Reader, pages bulk.Pages) error {
 	return s.Write(func(write bulk.Access) error {
 		g, ctx := errgroup.WithContext(ctx)
-		g.SetLimit(allWorkers())
+		g.SetLimit(image.Workers())
 		all := pages.Bytes()
 		for pid, list := range pages {
 			g.Go(func() error {

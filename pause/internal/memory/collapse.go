@@ -169,7 +169,7 @@ func (q *space) collapse(ctx context.Context, pm *os.File, uffd int, blocks []ke
 			if uffd >= 0 {
 				_ = sys.UffdUnprotect(uffd, q.PID, blockAt(at)) // it may not be registered
 			}
-			switch err := advise(blockAt(at)); {
+			switch err := twice(func() error { return advise(blockAt(at)) }); { // the kernel may hold a page for a moment
 			case errors.Is(err, unix.EINVAL):
 				q.huge.forget(at)
 			case errors.Is(err, unix.ENOMEM), errors.Is(err, unix.EBUSY): // of the machine, or of the control group

@@ -111,7 +111,8 @@ func (s *Epoch) WaitCopies() error {
 // Writers returns how many of the epoch's page files are written at a time: one for each core, so that all ranks are
 // held up together, and more that wait for the disk. Memory that is read in place takes buffers, which must have room.
 func (s *Epoch) Writers() int {
-	n := runtime.GOMAXPROCS(0) + leastWorkers
+	const syncing = 4
+	n := runtime.GOMAXPROCS(0) + syncing
 	if len(s.sources()) == 0 {
 		return n
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"runtime"
 	"slices"
 	"sort"
 	"sync/atomic"
@@ -305,7 +304,7 @@ func populate(ctx context.Context, mem []byte) error {
 		return nil // they come when they are copied to
 	}
 	const piece = 16 << 20
-	return spread(ctx, max(leastWorkers, runtime.GOMAXPROCS(0)), (len(mem)+piece-1)/piece, func(i int) error {
+	return spread(ctx, image.Workers(), (len(mem)+piece-1)/piece, func(i int) error {
 		part := mem[i*piece : min(len(mem), (i+1)*piece)]
 		if err := unix.Madvise(part, unix.MADV_POPULATE_WRITE); err != nil {
 			return fmt.Errorf("touch memory: %w", err)

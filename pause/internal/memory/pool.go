@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"runtime"
 	"sync"
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -86,11 +86,8 @@ func (g *Pool) Workers(n int) int {
 	if g.Options.Workers > 0 {
 		return g.Options.Workers
 	}
-	return max(1, max(leastWorkers, runtime.GOMAXPROCS(0))/max(1, n))
+	return max(1, image.Workers()/max(1, n))
 }
-
-// leastWorkers keep a disk busy, however few cores there are.
-const leastWorkers = 4
 
 // mayStand reports whether the processes may be kept frozen for as long as an image is written.
 func (c *Options) mayStand() bool { return c.Backing == backingDisk || c.MayLinger }

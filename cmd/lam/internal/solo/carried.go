@@ -123,7 +123,7 @@ func verifyImage(ctx context.Context, images *image.JobDir, e job.Epoch) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(img.BelongsTo(os.Geteuid()), img.Verify(ctx, Workers()), img.Close())
+	return errors.Join(img.BelongsTo(os.Geteuid()), img.Verify(ctx, image.Workers()), img.Close())
 }
 
 // Restart implements batch.Engine.

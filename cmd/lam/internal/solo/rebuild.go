@@ -134,7 +134,7 @@ func (b *rebuilder) buildAround(ctx context.Context, covered func(path string) b
 	var failed error // of check or restoreFiles, which a second attempt does not cure
 	files := func(check func(context.Context, int) error) error {
 		if !tried {
-			if tried, failed = true, check(ctx, Workers()); failed == nil {
+			if tried, failed = true, check(ctx, image.Workers()); failed == nil {
 				failed = restoreFiles()
 			}
 		}

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"runtime"
 	"slices"
 	"strconv"
 	"time"
@@ -29,10 +28,6 @@ import (
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/process/wishes"
 )
-
-// Workers is how many goroutines read an image while its program does not run: one for each core, and enough to
-// keep a disk busy.
-func Workers() int { return max(4, runtime.GOMAXPROCS(0)) }
 
 // FirstPID is the lowest pid, inside its namespace, of a program that run starts. It is high so that
 // nothing else in a namespace ever gets it.

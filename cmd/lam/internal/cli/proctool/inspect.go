@@ -55,7 +55,7 @@ func newInspect() *cobra.Command {
 				return err
 			}
 			defer func() { err = errors.Join(err, img.Close()) }()
-			if err := errors.Join(img.Verify(cmd.Context(), solo.Workers()), img.VerifyDigests(cmd.Context())); err != nil {
+			if err := errors.Join(img.Verify(cmd.Context(), image.Workers()), img.VerifyDigests(cmd.Context())); err != nil {
 				return err
 			}
 			v := &Inspection{Dir: img.Dir(), Verified: true, Pages: map[int]PageCount{}, Manifest: img.Manifest()}
