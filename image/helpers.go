@@ -64,7 +64,7 @@ func (w *Writer) Helper(ctx context.Context, h *Helper, program io.ReaderAt) err
 		return nil
 	}
 	if h.Object == 0 { // the image does without the copy, which must not take the room of the next epochs
-		if err := w.room.admit(Options{Modest: true, Memory: w.opts.Memory}, 0, 2*(h.Size+others)); err != nil {
+		if err := w.room.admit(Options{Modest: true, Memory: w.opts.Memory}, 0, 2*w.opts.withOthers(h.Size+others)); err != nil {
 			return err
 		}
 	}

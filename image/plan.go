@@ -29,7 +29,7 @@ func (w *Writer) Reserve(bytes int64) error {
 //
 // Expected errors: as Reserve; those of each.
 func (w *Writer) Plan(bytes int64, each func(see func(pages []byte) error) error) error {
-	if err := w.room.admit(w.opts, 0, bytes); err == nil {
+	if err := w.admitAll(bytes); err == nil {
 		return w.Reserve(bytes)
 	} else if !noSpace(err) {
 		return err
@@ -51,18 +51,28 @@ func (w *Writer) Plan(bytes int64, each func(see func(pages []byte) error) error
 			return nil
 		}
 		checked = stored
-		return w.room.admit(w.opts, 0, stored)
+		return w.admitAll(stored)
 	})
 	if noSpace(err) { // tell the size of the whole, taking the rest to be like what was seen
 		whole := float64(stored) * float64(max(bytes, seen)) / float64(max(1, seen))
-		err = errors.Join(w.room.admit(w.opts, 0, int64(whole)), err)
+		err = errors.Join(w.admitAll(int64(whole)), err)
 	}
 	if err = errors.Join(err, packer.close()); err != nil {
 		return fmt.Errorf("image: %w", err)
 	}
 	w.plan.measured = true
 	w.plan.due.Store(stored)
-	return w.Fits(0)
+	return w.admitAll(stored)
+}
+
+// admitAll refuses an image of bytes before it is begun, unless there is also room for those of the other pods.
+func (w *Writer) admitAll(bytes int64) error {
+	return w.room.admit(w.opts, 0, w.opts.withOthers(bytes))
+}
+
+// withOthers adds to the bytes of an image as large a part of Others as they are of Own.
+func (o Options) withOthers(bytes int64) int64 {
+	return bytes + int64(float64(o.Others)*min(1, float64(bytes)/float64(max(1, o.Own))))
 }
 
 // Fits returns nil if there is room for more bytes, beside those that are still to come.

@@ -40,6 +40,8 @@ func TestPlan(t *testing.T) {
 		"in the reserve": {mem: noise, free: reserve + 6*mb, reads: true, refuse: "12.6MB needed, room for 6.3MB"},
 		"the last":       {mem: noise, free: reserve + 6*mb, o: Options{Last: true}},
 		"not even that":  {mem: noise, free: 6 * mb, o: Options{Last: true}, reads: true, refuse: "12.6MB needed"},
+		"with others":    {mem: noise, free: reserve + 25*mb, o: Options{Own: 24 * mb, Others: 24 * mb}},
+		"not for all":    {mem: noise, free: reserve + 13*mb, o: Options{Own: 24 * mb, Others: 24 * mb}, reads: true, refuse: "25.2MB needed"},
 		"zeroes":         {mem: slices.Concat(noise[:mb], make([]byte, 20*mb), noise[:mb]), free: reserve + 3*mb, reads: true},
 		"compressed":     {mem: text, free: reserve + mb, o: Options{Compression: CompressS2}, reads: true},
 		"incompressible": {mem: noise, free: reserve + mb, o: Options{Compression: CompressS2}, reads: true, refuse: "12.6MB needed"},

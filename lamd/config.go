@@ -51,6 +51,7 @@ type Config struct {
 	health health.Check // of this node
 
 	keepSuperseded bool
+	commonDir      string // on a shared file system: it has the images of all nodes, in place of their StateDir
 	polled         job.PolledLimit
 	hangGrace      time.Duration // how long another daemon may be stopped before its node counts as dead; 0 = the defaults
 

@@ -167,7 +167,7 @@ func newDaemon(ctx context.Context, cfg Config, log zerolog.Logger) (*Daemon, er
 	d.lull.Turn = cfg.resting
 	d.peers = peersOf(cfg)
 	d.leader = &nodeapi.Leader{Who: func() (job.NodeID, bool) { return d.quorum.Leader() }, Peers: d.peers}
-	if d.images, err = images.Open(cfg.Node, cfg.StateDir, d.peers, component(log, "images")); err != nil {
+	if d.images, err = images.OpenCommon(cfg.Node, cfg.commonDir, cfg.StateDir, d.peers, component(log, "images")); err != nil {
 		return nil, fmt.Errorf("lamd: %w", err)
 	}
 	d.images.Exe, d.images.Memory, d.images.Board = cfg.Exe, pause.Memory, &meter.Board{}
@@ -228,7 +228,7 @@ func (d *Daemon) openScheduler(ctx context.Context) error {
 	d.lead = lead.New(lead.Config{
 		Scheduler: d.sched, News: d.news.after, Peers: d.peers, Relay: d.relay, Doubts: d.member.Doubts, Late: d.member.Late, Silent: d.member.Silent, Answers: d.member.Answers, Fence: d.cfg.Fence, Lull: &d.lull,
 		Stuck: d.sched.Mark, Log: component(d.log, "conductor"), May: func(id job.ID) bool { return d.stores.May(id) },
-		Conduct: conduct.Config{Standby: true, Pair: stream.Match, SetDigest: image.SetDigest, Lease: nodeapi.LeaseTTL, LeaseMargin: nodeapi.LeaseMargin, Silence: d.cfg.hangGrace, PrefetchBytes: nodeapi.PrefetchBytes},
+		Conduct: conduct.Config{Standby: true, Pair: stream.Match, SetDigest: image.SetDigest, Lease: nodeapi.LeaseTTL, LeaseMargin: nodeapi.LeaseMargin, Silence: d.cfg.hangGrace, PrefetchBytes: nodeapi.PrefetchBytes, CommonDir: d.cfg.commonDir != ""},
 	})
 	d.stores = &images.Stores{
 		Self: d.cfg.Node, Nodes: d.alive, Peers: d.peers, Log: component(d.log, "images"), State: d.sched.State, Apply: d.lead.Apply, Term: d.lead.Term, Lull: &d.lull,

@@ -120,6 +120,7 @@ func parseArgs(args []string, out io.Writer) (Config, error) {
 	fs.DurationVar(&cfg.Orphan, "orphan", lease.Orphan, "how long pods stand still without their cluster before they end")
 	fs.DurationVar(&cfg.hangGrace, "hang-grace", 0, "how long another daemon may be stopped before its node counts as dead (default: a few seconds)")
 	fs.BoolVar(&cfg.keepSuperseded, "keep-superseded", false, "leave it to the client to remove the older checkpoint from a shared directory that is short of room; set by lam")
+	fs.StringVar(&cfg.commonDir, "common-dir", "", "directory on a shared file system in which all nodes keep their images, and link those of the others; the client then asks for the periodic checkpoints; set by lam")
 	fs.Func("polled-memory", "the memory limit that a batch system enforces on this node by polling, as `JSON`; set by lam", func(text string) error {
 		return json.Unmarshal([]byte(text), &cfg.polled)
 	})

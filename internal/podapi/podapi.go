@@ -143,6 +143,14 @@ type PhaseRequest struct {
 	LocksFreed bool `json:"locks_freed,omitempty"` // Restore: see migrate.Config
 
 	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // Inputs, Files, Restore; a refusal has the exit status job.ExitConflict
+
+	Common *CommonRoom `json:"common,omitempty"` // Write; nil if each node has a disk of its own
+}
+
+// CommonRoom tells a pod that the images of all pods go to the job's directory on a shared file system.
+type CommonRoom struct {
+	Memory int64 `json:"memory"`         // the sum of their PhaseReply.Bytes at CaptureRecv
+	Last   bool  `json:"last,omitempty"` // as in image.Options
 }
 
 // PhaseReply is the answer to an op.

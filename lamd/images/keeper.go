@@ -3,7 +3,8 @@
 // read one again, to seal an epoch that the log committed, to drop what is not needed
 // any more (serve.go). What a node missed is swept (sweep.go), and superseded
 // epochs go early when room is short (room.go). Shared directories are
-// read and written by processes that run as the job's owner (shared.go, owner.go).
+// read and written by processes that run as the job's owner (shared.go, owner.go). Stores on one
+// shared file system pass images by hard links (link.go).
 //
 // A job is restarted from the images in the stores of all nodes together (Stores,
 // assemble.go).
@@ -54,6 +55,8 @@ type Keeper struct {
 	peers Peers
 	log   zerolog.Logger
 
+	common string // holds the stores of all nodes; "" if each has its own disk
+
 	// owner carries out a request with the rights of a job's owner, and returns the answer.
 	owner func(context.Context, nodeapi.SharedRequest) (io.ReadCloser, error)
 
@@ -83,10 +86,12 @@ func Open(self job.NodeID, stateDir string, peers Peers, log zerolog.Logger) (*K
 	if err != nil {
 		return nil, err
 	}
-	k := &Keeper{self: self, dir: filepath.Join(stateDir, "jobs"), store: store, peers: peers, log: log, sealed: make(chan struct{}, 1)}
+	k := &Keeper{self: self, dir: jobsDir(stateDir), store: store, peers: peers, log: log, sealed: make(chan struct{}, 1)}
 	k.owner = k.asOwner
 	return k, nil
 }
+
+func jobsDir(stateDir string) string { return filepath.Join(stateDir, "jobs") }
 
 // Close releases what Open opened.
 func (k *Keeper) Close() error { return k.store.Close() }

@@ -160,7 +160,7 @@ func inShared(ctx context.Context, dir *image.JobDir, r nodeapi.SharedRequest) (
 	case nodeapi.SharedClaim:
 		out.FS = fileSystem(r.Dir)
 		out.Epochs, err = enter(dir, r)
-		out.Tight = dir.Fits(r.Size, sharedOptions(&r)) != nil
+		out.Tight = !r.Link && dir.Fits(r.Size, sharedOptions(&r)) != nil
 	case nodeapi.SharedFits:
 		err = dir.Fits(r.Size, sharedOptions(&r))
 	case nodeapi.SharedBeat:
@@ -183,7 +183,7 @@ func inShared(ctx context.Context, dir *image.JobDir, r nodeapi.SharedRequest) (
 		defer func() { _ = from.Close() }()
 		if r.Op == nodeapi.SharedLacks {
 			out.Bytes, err = from.Lacking(dir, r.Epoch, r.Pod)
-		} else if out.Bytes, err = from.Copy(ctx, dir, r.Epoch, r.Pod, r.Written, image.CopyOptions{Options: sharedOptions(&r), Epoch: r.Size}); err == nil {
+		} else if out.Bytes, err = saveImage(ctx, from, dir, &r); err == nil {
 			err = journal.Keep(r.Files, r.Dir)
 		}
 	case nodeapi.SharedSeal:
@@ -201,6 +201,16 @@ func inShared(ctx context.Context, dir *image.JobDir, r nodeapi.SharedRequest) (
 		err = apierror.New(apierror.Malformed, "unknown op %q", r.Op)
 	}
 	return out, err
+}
+
+// saveImage brings the image of a pod to a shared directory, and returns the bytes that are new there.
+func saveImage(ctx context.Context, from, to *image.JobDir, r *nodeapi.SharedRequest) (int64, error) {
+	if r.Link {
+		if bytes, err := from.Lacking(to, r.Epoch, r.Pod); err == nil && from.Link(to, r.Epoch, r.Pod, r.Written) == nil {
+			return bytes, nil
+		}
+	}
+	return from.Copy(ctx, to, r.Epoch, r.Pod, r.Written, image.CopyOptions{Options: sharedOptions(r), Epoch: r.Size})
 }
 
 // enter begins to store a job, and returns what is whole there already. The rest is removed.

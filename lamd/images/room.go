@@ -58,8 +58,15 @@ func (k *Keeper) yield(ctx context.Context, st *scheduler.State, leader *nodeapi
 	return holds
 }
 
-// heldBytes returns the size of the images of an epoch that this node holds.
+// heldBytes returns the size of the images of an epoch that this node holds. Where all stores are on one file
+// system, the holders of the first image answer for all, which spares the file server the questions of the others.
 func (k *Keeper) heldBytes(e *scheduler.Epoch) (bytes int64) {
+	if k.common != "" {
+		if len(e.Images) > 0 && slices.Contains(e.Images[0].Holders, k.self) {
+			return sizeOf(e)
+		}
+		return 0
+	}
 	for i := range e.Images {
 		if slices.Contains(e.Images[i].Holders, k.self) {
 			bytes += e.Images[i].Written.Size()

@@ -38,7 +38,7 @@ func (k *Keeper) Shared(ctx context.Context, r nodeapi.SharedRequest) (nodeapi.S
 		}
 		defer unlock()
 	}
-	r.Images = k.Dir(r.Job)
+	r.Images, r.Link = k.Dir(r.Job), k.links(r.Owner)
 	p, err := k.owner(ctx, r)
 	if err != nil {
 		return out, err

@@ -59,6 +59,7 @@ type SharedRequest struct {
 
 	Files  journal.Config `json:"files,omitzero"`   // claim, save: the journals by which the job's files are rolled back
 	Images string         `json:"images,omitempty"` // where this node has the images of the job; it says so itself
+	Link   bool           `json:"link,omitempty"`   // claim, save: Images is likely to be on the file system of Dir, so hard links are tried first; likewise
 }
 
 // SharedReply answers a SharedRequest.

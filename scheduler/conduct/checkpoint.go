@@ -32,10 +32,11 @@ type checkpoint struct {
 	wrote    time.Duration
 	marks    map[job.PodIndex]json.RawMessage
 	images   map[job.PodIndex]*imageCopies
-	full     bool // a node has no room for an image
-	held     bool // the ranks of a pod wait for its image
-	late     bool // the user was told that the images are late
-	left     int  // pods whose image is not on enough nodes yet
+	memory   int64 // of all pods
+	full     bool  // a node has no room for an image
+	held     bool  // the ranks of a pod wait for its image
+	late     bool  // the user was told that the images are late
+	left     int   // pods whose image is not on enough nodes yet
 	times    map[string]float64
 	stallMS  float64
 	stoodMS  float64 // the part of it for which the slowest pod waited for its image
@@ -64,7 +65,7 @@ func (s *schedule) next(d *deadline) {
 // planCheckpoint plans the next periodic checkpoint.
 func (c *conductor) planCheckpoint(from time.Duration) {
 	c.schedule.at = 0
-	if i := c.j.Interval(); i > 0 {
+	if i := c.l.cfg.interval(c.j); i > 0 {
 		c.schedule.at = from + i
 	}
 	if c.promotion.due {
@@ -91,7 +92,7 @@ func (c *conductor) catchUp(u Unsaved) {
 		return // u is out of date
 	}
 	c.inherited = saved{u.Epoch, c.l.now - u.For}
-	if every := c.j.Interval(); every > 0 && c.schedule.at > 0 {
+	if every := c.l.cfg.interval(c.j); every > 0 && c.schedule.at > 0 {
 		c.schedule.at = min(c.schedule.at, c.l.now+max(every-u.For, c.l.cfg.CkptRetry))
 	}
 }
@@ -200,7 +201,7 @@ func (c *conductor) freeze(r *checkpoint) {
 		locks := func(_ job.PodIndex, rep *podapi.PhaseReply) { c.locked = c.locked || rep.Locks }
 		c.step(r, podapi.OpCaptureSend, limit, keep, locks, func() {
 			c.step(r, podapi.OpCaptureRecv, limit, nil, func(p job.PodIndex, rep *podapi.PhaseReply) {
-				r.marks[p] = rep.Marks
+				r.marks[p], r.memory = rep.Marks, r.memory+rep.Bytes
 				if rep.Bytes > r.kept {
 					r.backing, r.kept = rep.Backing, rep.Bytes
 				}
@@ -253,6 +254,10 @@ func (c *conductor) write(r *checkpoint) {
 	c.prefetch(r, ph.limit+ph.silent)
 	if c.unproven() { // another process restores the image on trial
 		ph.limit, ph.silent = ph.limit+ph.silent, 0
+	}
+	if c.l.cfg.CommonDir {
+		room := &podapi.CommonRoom{Memory: r.memory, Last: c.suspend.afterLast}
+		ph.fill = func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Common = room }
 	}
 	c.stepOf(r, c.pods(), ph, func(p job.PodIndex, rep *podapi.PhaseReply) {
 		if rep.Written == nil {
@@ -375,13 +380,17 @@ func (c *conductor) failCheckpoint(r *checkpoint, reason string, retry bool) {
 		c.leaving.due = c.mayMove()
 	}
 	moves := leaves && c.leaving.due
+	code := apierror.Refused
+	if r.full && c.l.cfg.CommonDir { // the client has older checkpoints there
+		code = apierror.NoSpace
+	}
 	var again []Verb
 	for _, v := range verbs {
 		if retry && c.l.now-v.since < verbMax || moves && v.Kind == VerbDrain {
 			again = append(again, v)
 			continue
 		}
-		c.answer(v, Answer{Failure: &apierror.Error{Code: apierror.Refused, Text: "checkpoint abandoned: " + reason}})
+		c.answer(v, Answer{Failure: &apierror.Error{Code: code, Text: "checkpoint abandoned: " + reason}})
 	}
 	c.wanted = append(again, c.wanted...)
 	defer c.followRunning() // the job may have been resumed only for this checkpoint

@@ -62,6 +62,10 @@ type Config struct {
 	// PrefetchBytes is the memory of a pod from which replicas are sent while images are written; default: never.
 	PrefetchBytes int64
 
+	// CommonDir says that all nodes write their images to one shared file system, where replicas are hard links.
+	// To spare its server, jobs with an automatic interval get their periodic checkpoints from their clients.
+	CommonDir bool
+
 	// Deprecated: Set CkptRetry and CkptRetryMax. These fields are used only where those are zero.
 	RoundRetry, RoundRetryMax time.Duration
 }

@@ -13,6 +13,9 @@ const (
 	paceShare = 0.02 // of its run time may go into checkpoints
 	paceMax   = time.Hour
 
+	// paceOfClient is too long to come before a client's next request. Unlike none, it lets checkpoints be brought forward.
+	paceOfClient = 365 * 24 * time.Hour
+
 	// Until deaths are observed, a node is assumed to die once a year. This prior has the weight of a tenth of
 	// a death in a tenth of a year, so observations soon outweigh it.
 	nodeLife   = 365 * 24 * time.Hour
@@ -47,11 +50,19 @@ func deaths(from, to *scheduler.State) (n int) {
 	return n
 }
 
+// interval returns the time between the periodic checkpoints of a job, 0 for none.
+func (c Config) interval(j *scheduler.Job) time.Duration {
+	if c.CommonDir && j.Spec.CkptAuto && j.Interval() > 0 {
+		return paceOfClient
+	}
+	return j.Interval()
+}
+
 // keepPace adapts the checkpoint interval to what the checkpoint of e cost the ranks: its stall, plus the run
 // time lost afterwards (lost).
 func (c *conductor) keepPace(e *scheduler.Epoch, lost float64) {
 	begun, ours := c.freezeAt[e.Epoch]
-	if !c.j.Spec.CkptAuto || c.j.Spec.CkptInterval == 0 || !ours {
+	if !c.j.Spec.CkptAuto || c.j.Spec.CkptInterval == 0 || !ours || c.l.cfg.CommonDir {
 		return
 	}
 	cost := e.StallMS + lost

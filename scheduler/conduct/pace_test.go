@@ -102,3 +102,16 @@ func TestIntervalOutlastsALeader(t *testing.T) {
 		}
 	}
 }
+
+// TestPaceInCommonDir: an automatic interval writes nothing to a shared file system by itself; one that the user has
+// chosen does.
+func TestPaceInCommonDir(t *testing.T) {
+	for _, auto := range []bool{true, false} {
+		s := newStepped(t, 1, func(sp *job.Spec) { sp.CkptInterval, sp.CkptAuto = time.Minute, auto })
+		c := s.l.jobs[1]
+		s.l.cfg.CommonDir = true
+		if c.planCheckpoint(s.now); c.schedule.at == s.now+time.Minute == auto {
+			t.Errorf("automatic %v: the next checkpoint is in %v", auto, c.schedule.at-s.now)
+		}
+	}
+}

@@ -28,3 +28,19 @@ func TestPrefetch(t *testing.T) {
 		}
 	}
 }
+
+// TestWriteToCommonDir: pods that write to one file system learn the memory of all, and no pages are sent.
+func TestWriteToCommonDir(t *testing.T) {
+	s := newStepped(t, 1, func(*job.Spec) {})
+	s.l.cfg.PrefetchBytes, s.l.cfg.CommonDir = 100, true
+	s.checkpoint()
+	for _, op := range stall {
+		s.answer(Done{Reply: &podapi.PhaseReply{Bytes: 100}}, bothOps[op]...)
+	}
+	if room := s.find("write 1").(Call).Request.Common; room == nil || *room != (podapi.CommonRoom{Memory: 200}) {
+		t.Errorf("%+v", room)
+	}
+	if sent := actionsOf[Prefetch](s.acts); len(sent) > 0 {
+		t.Errorf("%+v", sent)
+	}
+}

@@ -77,7 +77,7 @@ func (c *conductor) targets(p job.PodIndex) iter.Seq[job.NodeID] {
 // prefetch has the first targets of each pod receive its image while it is written. Ranks that wait for their
 // images need the disks for that.
 func (c *conductor) prefetch(r *checkpoint, limit time.Duration) {
-	if from := c.l.cfg.PrefetchBytes; from == 0 || r.kept < from || r.held {
+	if from := c.l.cfg.PrefetchBytes; from == 0 || r.kept < from || r.held || c.l.cfg.CommonDir {
 		return
 	}
 	for i := range c.j.Pods {

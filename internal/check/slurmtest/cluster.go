@@ -144,6 +144,10 @@ func (c *Cluster) prepare(lines []string) {
 		os.WriteFile(dir+"/etc/hosts", append(hosts, '\n'), 0o644),
 		os.WriteFile(dir+"/etc/munge.key", key, 0o600),
 		os.WriteFile(dir+"/etc/slurm.conf", []byte(text), 0o644))
+	for _, name := range c.Nodes {
+		disk := filepath.Join(c.LocalDisk(), name)
+		err = errors.Join(err, os.MkdirAll(disk, 0o755), os.Chmod(disk, 0o777|os.ModeSticky))
+	}
 	if c.root {
 		for _, name := range []string{"", "/etc", "/etc/munge.key"} {
 			err = errors.Join(err, os.Chown(dir+name, c.uid, c.gid))

@@ -56,11 +56,15 @@ mount -t tmpfs tmpfs /tmp
 mkdir -p "$2"
 mount --no-canonicalize --bind /proc/self/fd/9 "$2"
 exec 9<&-
+[ ! -d "$2/etc/disks/$1" ] || mount --bind "$2/etc/disks/$1" "$2/etc/disks"
 cd "$2"
 shift 2
 "$@"
 sleep infinity
 exit`
+
+// LocalDisk is a directory that each node has for itself. Unlike its /tmp, it is not in memory.
+func (c *Cluster) LocalDisk() string { return c.top + "/etc/disks" }
 
 // boot starts a machine whose only daemon is the command args.
 func (c *Cluster) boot(name string, args ...string) {

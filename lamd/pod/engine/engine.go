@@ -82,6 +82,8 @@ type Engine struct {
 	live    bool                    // the checkpoint under way is that of a move
 	epoch   job.Epoch               // of the checkpoint under way
 	locks   []pause.Lock            // at its freeze
+	bytes   int64                   // of memory that it has captured
+	common  *podapi.CommonRoom      // see ShareRoom
 	ranks   atomic.Pointer[[]Rank]  // at its freeze
 	loading atomic.Pointer[loading] // between Load and Rollback or Restore; Close may take it at any time
 	rebuilt *rebuilding             // between Restore and Release
@@ -234,7 +236,7 @@ func (e *Engine) CaptureSend(ctx context.Context) (podapi.PhaseReply, error) {
 func (e *Engine) CaptureRecv(ctx context.Context) (podapi.PhaseReply, error) {
 	r, err := e.pod.CaptureRecv(ctx, e.epoch)
 	reply, err := outcome(r, err)
-	if err == nil {
+	if e.bytes = reply.Bytes; err == nil {
 		reply.Marks, err = stream.EncodeMarks(r.Marks)
 	}
 	return reply, err
@@ -257,6 +259,9 @@ func (e *Engine) Resume(ctx context.Context, others json.RawMessage, promote boo
 	return outcome(e.pod.Resume(ctx, e.epoch, peers))
 }
 
+// ShareRoom tells the next Write who else writes to its file system.
+func (e *Engine) ShareRoom(c *podapi.CommonRoom) { e.common = c }
+
 // Write stores what was captured, and the pod's other state at the epoch: extra, and the counts of
 // the standard streams. It runs concurrently with the ranks, and stops early when ctx ends.
 func (e *Engine) Write(ctx context.Context, epoch job.Epoch, extra []byte, counts []image.StdioCount) (job.Written, error) {
@@ -264,7 +269,16 @@ func (e *Engine) Write(ctx context.Context, epoch job.Epoch, extra []byte, count
 	if e.live {
 		write = e.writeHollow
 	}
-	w, err := write(ctx, epoch, e.images, image.Options{Direct: true, Modest: true, Memory: pause.Memory, ReadBack: &e.checker.ReadBack}, pause.Extra{Stdio: counts, PMI: extra})
+	o := image.Options{Direct: true, Modest: true, Memory: pause.Memory, ReadBack: &e.checker.ReadBack}
+	if c := e.common; c != nil {
+		if o.Last = c.Last; !c.Last { // no program needs the room that a failed attempt would take
+			o.Own, o.Others = e.bytes, c.Memory-e.bytes
+		}
+	}
+	w, err := write(ctx, epoch, e.images, o, pause.Extra{Stdio: counts, PMI: extra})
+	if err != nil && e.common != nil {
+		return job.Written{}, markRetry(e.images.ExplainFull(err, "")) // the client knows its option
+	}
 	if err != nil {
 		return job.Written{}, markRetry(e.images.Explain(err))
 	}

@@ -124,10 +124,10 @@ echo end $?
 `
 
 // losesWithoutSpare returns a story: a node dies, and no other one can take the ranks that it had.
-// The job is run again, and goes on from the newest checkpoint that the living nodes have.
+// The job is run again, and goes on from the newest checkpoint that the living nodes have on their disks.
 func losesWithoutSpare(lost int) func(*testing.T, *slurmtest.Cluster) {
 	return func(t *testing.T, c *slurmtest.Cluster) {
-		id := c.Submit(newer, "--output=out", slurmtest.On(c.Nodes[:3]))
+		id := c.SubmitBy([]string{"env", "LAM_STATE_DIR=" + c.LocalDisk(), "sbatch"}, newer, "--output=out", slurmtest.On(c.Nodes[:3]))
 		c.AwaitFile("newer", limit)
 		c.PowerOff(c.Nodes[lost])
 		c.Await(id, limit, "PENDING")
@@ -266,7 +266,7 @@ echo end $?
 }
 
 // lacksMemory: the nodes have their temporary files in memory. A job that has too little of that for
-// checkpoints is told so, and runs to its end.
+// checkpoints has them in .lam.
 func lacksMemory(t *testing.T, c *slurmtest.Cluster) {
 	id := c.Submit(`#!/bin/bash
 #SBATCH --nodes=3 --ntasks-per-node=1 --exclusive --no-kill --mem=500
@@ -274,12 +274,9 @@ export BALLAST=300 LAM_CKPT_INTERVAL=5s
 lam srun --lam-spares=1 turn 150 100000
 echo end $?
 `, "--output=out")
-	c.Await(id, limit, "COMPLETED")
-	text, err := os.ReadFile(filepath.Join(c.Dir, "out"))
-	for _, told := range []string{"lam: checkpoints are in memory", "is in memory, of which too little is left for checkpoints"} {
-		if err != nil || !strings.Contains(string(text), told) {
-			t.Errorf("%v: nobody says that %s:\n%s", err, told, text)
-		}
+	c.AwaitFile(".lam/*/*/nodes.*/*/jobs/1/*/COMMITTED", limit)
+	if said := says(t, c, id, "COMPLETED"); strings.Contains(said, "in memory") {
+		t.Errorf("checkpoints take memory:\n%s", said)
 	}
 	wantOutput(t, filepath.Join(c.Dir, "out"), undisturbed(t, c, "", "2", "env", "BALLAST=300", "turn", "150", "0")+"end 0\n")
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
 	"github.com/lampause/lampause/internal/host/version"
-	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/lamd/local"
 )
@@ -60,9 +59,6 @@ func (n *OnNodes) Announce(ctx context.Context, quiet, noKill bool) {
 	}
 	if len(n.placed.hosts) > 2 && !noKill && n.a.system().EndsWithNode(ctx) {
 		n.a.Note("unless it was submitted with --no-kill, Slurm ends the job when a node dies: add the line #SBATCH --no-kill")
-	}
-	if _, state, _ := filesys.Nearest(n.On.StateDir); state.Kind.InMemory() {
-		n.a.Note("checkpoints are in memory, in %s, and take that of the job: if ranks may need it later, set LAM_STATE_DIR to a directory on a disk of each node", filepath.Dir(n.On.StateDir))
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
@@ -109,15 +110,11 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *c
 	if warning := n.placed.crowded(n.a.Env.Get, runtime.NumCPU()); warning != "" {
 		n.a.Note("%s", warning)
 	}
-	on := n.On
-	on.Daemon = slices.Concat(on.Daemon, []string{"--keep-superseded"}, polledArgs(a.Polled, len(on.Hosts)))
-	cluster, err := hosts.Hold(ctx, on, n.heir(ctx, a.Step))
+	d := paths.Dirs{Runtime: n.On.RuntimeDir, State: n.On.StateDir}
+	r, err := n.boot(ctx, a, d, from != nil)
 	if err != nil {
 		return nil, err
 	}
-	d := paths.Dirs{Runtime: n.On.RuntimeDir, State: n.On.StateDir}
-	r := &nodesProgram{cluster: cluster, signals: make(chan os.Signal, 16), gone: make(chan struct{}), ended: make(chan struct{})}
-	r.client, r.script, r.lostMajority = d.Client(), n.script, n.lostMajority
 	p, release, err := n.a.Process("lam")
 	if err == nil {
 		release() // batch.Carry handles the signals
@@ -135,6 +132,7 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *c
 		r.end()
 		return nil, err
 	}
+	go func() { _ = ledger.RemoveNodes(a.Step, r.common) }() // only now is it certain that earlier runs are over
 	r.files = n.connect(&p, own)
 	for fd, f := range r.files {
 		f.record, f.log = a.Relays[fd].Record, a.Relays[fd].Log
@@ -170,6 +168,19 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *c
 	case <-covered:
 	case <-r.gone:
 	case <-r.ended:
+	}
+	return r, nil
+}
+
+// boot starts the cluster of a run.
+func (n *OnNodes) boot(ctx context.Context, a batch.Around, d paths.Dirs, resumes bool) (r *nodesProgram, err error) {
+	r = &nodesProgram{common: n.commonDir(a.Step, resumes), signals: make(chan os.Signal, 16), gone: make(chan struct{}), ended: make(chan struct{})}
+	r.client, r.script, r.lostMajority = d.Client(), n.script, n.lostMajority
+	on := n.On
+	on.Daemon = slices.Concat(on.Daemon, []string{"--keep-superseded", "--common-dir=" + r.common}, polledArgs(a.Polled, len(on.Hosts)))
+	if r.cluster, err = hosts.Hold(ctx, on, n.heir(ctx, a.Step)); err != nil {
+		r.removeCommon()
+		return nil, err
 	}
 	return r, nil
 }

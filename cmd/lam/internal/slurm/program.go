@@ -25,6 +25,7 @@ import (
 // nodesProgram is a job on a cluster that ends with it.
 type nodesProgram struct {
 	cluster *hosts.Held
+	common  string // see OnNodes.commonDir
 	client  *control.Client
 	signals chan os.Signal
 	begun   atomic.Pointer[mpirun.Watched] // nil before its output is read
@@ -85,6 +86,23 @@ func (r *nodesProgram) end() {
 	_ = r.client.Release(ctx)       // else the next run has to wait longer
 	nodes, _ := r.client.Nodes(ctx) // none without a leader
 	r.cluster.End(nodes)
+	r.removeCommon()
+}
+
+// removeMax bounds the wait for the removal of the nodes' images, as the job may yet have to be requeued.
+const removeMax = 2 * time.Second
+
+// removeCommon removes the images of a cluster that has ended. What it misses goes in the next run, or with the step.
+func (r *nodesProgram) removeCommon() {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_ = os.RemoveAll(r.common) // nothing for ""
+	}()
+	select {
+	case <-done:
+	case <-time.After(removeMax):
+	}
 }
 
 // Checkpoint implements batch.Program. Output printed until the ranks are frozen is in the image, too, so the

@@ -1,10 +1,12 @@
 package slurm_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -30,6 +32,7 @@ func TestScriptsOnNodes(t *testing.T) {
 	stories := []slurmtest.Story{
 		{Name: "habits", Nodes: 3, Tell: keepsHabits},
 		{Name: "many-steps", Nodes: 4, Tell: runsManySteps},
+		{Name: "no-disk", Nodes: 3, Tell: hasNoDisk},
 		{Name: "promoted-sbatch", Nodes: 3, Tell: isPromoted([]string{"lam", "sbatch"}, "srun")},
 		{Name: "promoted-srun", Nodes: 3, Tell: isPromoted([]string{"sbatch"}, "lam srun")},
 		{Name: "own-output", Nodes: 2, Tell: readsOwnOutput},
@@ -85,8 +88,9 @@ func isPromoted(submit []string, srun string) func(*testing.T, *slurmtest.Cluste
 }
 
 // runsManySteps: checkpoints, a requeue and a lost node come while short steps begin and end side by side.
+// The nodes have disks for their images.
 func runsManySteps(t *testing.T, c *slurmtest.Cluster) {
-	id := c.SubmitBy([]string{"env", "LAM_CKPT_INTERVAL=300ms", "lam", "sbatch"}, `#!/bin/bash
+	id := c.SubmitBy([]string{"env", "LAM_CKPT_INTERVAL=300ms", "LAM_STATE_DIR=" + c.LocalDisk(), "lam", "sbatch"}, `#!/bin/bash
 until [ -e stop ]; do
 	srun --overlap sh -c 'echo x >>count.$SLURM_PROCID' &
 	srun --overlap mkdir -p round.$((++n)) && wait $! && echo round $n
@@ -94,6 +98,9 @@ done
 `, "--nodes=4", "--ntasks-per-node=1", "--lam-spares=1", "--output=out")
 	rounds := func() int { return strings.Count(read(t, c, "out"), "round ") }
 	c.AwaitFile("round.10", limit)
+	if dirs := glob(t, c, ".lam/*/script/nodes.*"); len(dirs) > 0 {
+		t.Errorf("images go to %v", dirs)
+	}
 	c.Control("requeue", id)
 	c.Await(id, limit, "RUNNING")
 	c.AwaitText("out", "from checkpoint", limit)
@@ -110,6 +117,43 @@ done
 	wantOutput(t, c, "out", want)
 	for task := range 3 {
 		wantOutput(t, c, fmt.Sprint("count.", task), strings.Repeat("x\n", rounds()))
+	}
+}
+
+// hasNoDisk: the $TMPDIR of the nodes is in memory, where the job has no room for images. It is requeued and loses
+// a node, and its image exists once.
+func hasNoDisk(t *testing.T, c *slurmtest.Cluster) {
+	id := c.SubmitBy([]string{"lam", "sbatch"}, `#!/bin/bash
+srun sh -c 'yes | dd bs=150M count=1 iflag=fullblock status=none | { head -c 1M >/dev/null; pause $SLURM_PROCID; wc -c; }'
+`, "--nodes=3", "--ntasks-per-node=1", "--lam-spares=1", "--mem=450", "--output=out")
+	c.AwaitFile("at.0", limit)
+	c.AwaitFile("at.1", limit)
+	step := ".lam/*/script/"
+	first := glob(t, c, step+"nodes.*")
+	c.Control("requeue", id)
+	c.Await(id, limit, "RUNNING")
+	c.AwaitText("out", "from checkpoint", limit)
+	stored := slices.Max(glob(t, c, step+"cluster/*/COMMITTED"))
+	pages := filepath.Base(filepath.Dir(stored)) + "/pod1/*.pages"
+	c.AwaitFile(step+"nodes.*/"+c.Nodes[2]+"/jobs/*/"+pages, limit) // the spare's replica
+	for _, held := range glob(t, c, step+"nodes.*/*/jobs/*/"+pages) {
+		a, err1 := os.Stat(held)
+		b, err2 := os.Stat(filepath.Join(filepath.Dir(stored), "pod1", filepath.Base(held)))
+		if err := errors.Join(err1, err2); err != nil || !os.SameFile(a, b) {
+			t.Errorf("%s is no link: %v", held, err)
+		}
+	}
+	c.PowerOff(c.Nodes[1])
+	c.AwaitText("out", "recovered", limit)
+	if now := glob(t, c, step+"nodes.*"); len(first) != 1 || len(now) != 1 || first[0] == now[0] {
+		t.Errorf("the first run had %v, and the second has %v", first, now)
+	}
+	write(t, c, "go.0", "")
+	write(t, c, "go.1", "")
+	c.Await(id, limit, "COMPLETED")
+	wantOutput(t, c, "out", strings.Repeat(fmt.Sprintln(149<<20), 2))
+	if left := glob(t, c, ".lam/*/*"); len(left) > 0 {
+		t.Errorf("left: %v", left)
 	}
 }
 
@@ -216,6 +260,13 @@ func wantOutput(t *testing.T, c *slurmtest.Cluster, name, want string) (said str
 		t.Errorf("%s has %d bytes, want %d: %s\n%s", name, got.Len(), len(want), progtest.Difference(want, got.String()), said)
 	}
 	return said
+}
+
+func glob(t *testing.T, c *slurmtest.Cluster, pattern string) []string {
+	t.Helper()
+	found, err := filepath.Glob(filepath.Join(c.Dir, pattern))
+	must(t, err)
+	return found
 }
 
 func read(t *testing.T, c *slurmtest.Cluster, name string) string {

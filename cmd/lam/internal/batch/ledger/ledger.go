@@ -37,6 +37,7 @@ const ImageJob job.ID = 1
 //	DIR/JOB/STEP/rest.N     what it printed after its newest mark, if it ended without its script
 //	DIR/JOB/STEP/EPOCH/     images, as in every directory of a job (package image)
 //	DIR/JOB/STEP/cluster/   in their place, for a job on several nodes: what a cluster stores
+//	DIR/JOB/STEP/nodes.ID/  the image stores of a run's nodes, unless those are on their disks
 type Ledger struct {
 	Dir string
 	Job system.Job

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun/replay"
@@ -58,6 +59,23 @@ func (s *Step) Images() (*image.JobDir, error) {
 
 // ClusterName is the directory of the images of a program on several nodes.
 const ClusterName = "cluster"
+
+// NodesPrefix begins the name of the directory in which the nodes of one run have their images. No later run needs it:
+// what is stored has links of its own in ClusterName.
+const NodesPrefix = "nodes."
+
+// RemoveNodes removes those directories from that of a step, except the path but.
+//
+// Expected errors: those of the file system.
+func RemoveNodes(step, but string) error {
+	all, err := os.ReadDir(step)
+	for _, e := range all {
+		if path := filepath.Join(step, e.Name()); strings.HasPrefix(e.Name(), NodesPrefix) && path != but {
+			err = errors.Join(err, os.RemoveAll(path))
+		}
+	}
+	return err
+}
 
 // SetCluster has the step run on several nodes, or on one.
 //
@@ -133,7 +151,7 @@ func (s *Step) Ended(ctx context.Context, status uint32, at Mark) error {
 		return err
 	}
 	_ = s.Record.RemoveJournals() //nolint:errcheck // Sweep tries again, and tells
-	return errors.Join(s.Record.RemoveTemp(), host.RemoveAll(RestOf(s.Dir, 1)), host.RemoveAll(RestOf(s.Dir, 2)), s.Save(), s.Keep(0))
+	return errors.Join(s.Record.RemoveTemp(), host.RemoveAll(RestOf(s.Dir, 1)), host.RemoveAll(RestOf(s.Dir, 2)), s.Save(), s.Keep(0), RemoveNodes(s.Dir, ""))
 }
 
 // Forget removes the step, and the directory of its job when no other step is left.

@@ -45,7 +45,7 @@ func (s *Slurm) polledLimit(ctx context.Context, say func(string)) job.PolledLim
 		return job.PolledLimit{}
 	}
 	// One byte stands for a limit that is not known, as with --mem=0: it leaves room for nothing.
-	l := job.PolledLimit{Resident: max(1, s.nodeMemory()), Proportional: sharesPages.MatchString(config), Root: stepLeader()}
+	l := job.PolledLimit{Resident: max(1, s.NodeMemory()), Proportional: sharesPages.MatchString(config), Root: stepLeader()}
 	if m := virtualPercent.FindStringSubmatch(config); m != nil && l.Resident > 1 {
 		percent, _ := strconv.ParseInt(m[1], 10, 32)
 		l.Virtual = l.Resident / 100 * percent
@@ -54,8 +54,8 @@ func (s *Slurm) polledLimit(ctx context.Context, say func(string)) job.PolledLim
 	return l
 }
 
-// nodeMemory returns the bytes that the job has on its smallest node; 0 if the variables do not tell.
-func (s *Slurm) nodeMemory() int64 {
+// NodeMemory returns the bytes that the job has on its smallest node; 0 if the variables do not tell.
+func (s *Slurm) NodeMemory() int64 {
 	number := func(text string) int64 {
 		n, _ := strconv.ParseInt(text, 10, 32)
 		return n
