@@ -12,7 +12,7 @@ import (
 // Adviser calls madvise(2) on the memory of a process while that runs, for which process_madvise(2) needs privilege.
 // It is made like the copy of [Frozen.Fork], but shares the address space, and keeps it in use until Close.
 type Adviser struct {
-	f *Frozen
+	f  *Frozen
 	of int // pid
 }
 
