@@ -39,6 +39,19 @@ func AgentMain(ctx context.Context, args []string, in io.Reader, out io.Writer, 
 	if len(args) == 3 && args[0] == stageOf {
 		return examineStage(ctx, args[1], args[2], in, out)
 	}
+	if slices.Contains(args, connectBack) {
+		c, err := dialCaller(ctx)
+		if err != nil {
+			fmt.Fprintln(out, "lamd:", err) // standard error may lead nowhere
+			return job.ExitNoNodes
+		}
+		defer func() { _ = c.Close() }()
+		in, out = c, c
+	}
+	return converse(ctx, args, in, out, version)
+}
+
+func converse(ctx context.Context, args []string, in io.Reader, out io.Writer, version string) int {
 	a := &agent{version: version, shipped: slices.Contains(args, Shipped), told: make(chan os.Signal, 1)}
 	defer a.undo()
 	requests := read(ctx, in)
@@ -128,6 +141,7 @@ type agent struct {
 	unanswered int      // questions in a row that the cluster has not answered
 	idleLooks  int      // since the last request
 	stalled    []string // as in lookOrder
+	rota       rota
 
 	trial  trial.Host
 	fabric doctor.FabricEnd
@@ -149,7 +163,7 @@ func (a *agent) undo() {
 func (a *agent) do(ctx context.Context, r request) (any, error) {
 	switch r.Do {
 	case doLook:
-		return with(r, func(o lookOrder) (Facts, error) { a.stalled = o.Stalled; return a.look(ctx, o) })
+		return with(r, func(o lookOrder) (Facts, error) { a.stalled, a.rota = o.Stalled, o.Rota; return a.look(ctx, o) })
 	case doExamine:
 		return with(r, func(o examineOrder) ([]doctor.Result, error) { return examineHere(ctx, o), nil })
 	case doTry:

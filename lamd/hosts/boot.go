@@ -54,6 +54,10 @@ type Options struct {
 	Wait       time.Duration
 	Say        func(string) // progress, a line each
 	Told       func()       // for Hold: the batch system wants the nodes to end; the caller must end them
+
+	// LaunchAll, if set, replaces Launcher and Ship. It is a command that runs its arguments once on every host,
+	// with its own environment, and with the host's name in SLURMD_NODENAME.
+	LaunchAll []string
 }
 
 // DefaultLauncher is ssh without any prompts.
@@ -61,7 +65,7 @@ func DefaultLauncher() []string {
 	return []string{"ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=10"}
 }
 
-// Bounds of a boot. A launcher may have to queue behind others.
+// Bounds of a boot. The times count from the last step of any host, as a launcher may have to queue behind others.
 const (
 	lookMax     = 60 * time.Second
 	startMax    = 60 * time.Second
@@ -81,7 +85,9 @@ type boot struct {
 	speed job.Speed // of the network between the hosts
 	roll  *roll     // of the cluster that the hosts are to join, nil for a new one
 
-	stalled []string // as in lookOrder
+	stalled  []string      // as in lookOrder
+	together *together     // nil: each host has a launcher of its own
+	advanced chan struct{} // see advance
 
 	saying sync.Mutex // serialises o.Say
 }
@@ -153,7 +159,7 @@ func (b *boot) keep(ctx context.Context) error {
 }
 
 func newBoot(o Options) *boot {
-	b := &boot{o: o}
+	b := &boot{o: o, advanced: make(chan struct{}, 1)}
 	for i, e := range o.Hosts {
 		b.hosts = append(b.hosts, &host{entry: e, spare: e.Spare || i >= len(o.Hosts)-o.Spares})
 	}
@@ -162,12 +168,19 @@ func newBoot(o Options) *boot {
 
 // close ends all sessions.
 func (b *boot) close() {
-	_ = b.each(func(h *host) error {
-		if h.s != nil {
-			h.s.close()
+	nodeapi.AtMost(-1, len(b.hosts), func(i int) {
+		if s := b.hosts[i].s; s != nil {
+			s.close()
 		}
-		return nil
 	})
+	if b.together == nil {
+		return
+	}
+	patience := goodbyeMax
+	if slices.ContainsFunc(b.hosts, func(h *host) bool { return h.s == nil || !h.s.ending.Load() }) {
+		patience = acknowledgeMax // it may wait for a host that is dead
+	}
+	b.together.close(patience)
 }
 
 // say reports progress to the user.
@@ -181,7 +194,11 @@ func (b *boot) say(format string, args ...any) {
 // every host that failed, nil for none.
 func (b *boot) each(do func(*host) error) error {
 	errs := make([]error, len(b.hosts))
-	nodeapi.AtMost(callsAtOnce, len(b.hosts), func(i int) { errs[i] = do(b.hosts[i]) })
+	nodeapi.AtMost(callsAtOnce, len(b.hosts), func(i int) {
+		if errs[i] = do(b.hosts[i]); errs[i] == nil {
+			b.advance()
+		}
+	})
 	return b.refusal(errs)
 }
 
@@ -218,6 +235,8 @@ func (b *boot) refusal(errs []error) error {
 func (b *boot) call(ctx context.Context, h *host) error {
 	here, err := thisMachine()
 	switch {
+	case b.together != nil:
+		err = nil
 	case err == nil && here.Hostname == h.entry.Host && filepath.Base(b.o.Launcher[0]) == "ssh":
 		err = h.startAgent(ctx, nil, b.o.Lamd) // many sites forbid logins from a host to itself
 	case b.o.Ship:
@@ -233,7 +252,8 @@ func (b *boot) call(ctx context.Context, h *host) error {
 		return err
 	}
 	h.s.told = b.o.Told
-	return h.s.ask(ctx, doLook, lookOrder{b.o.RuntimeDir, b.o.StateDir, b.stalled}, &h.facts)
+	order := lookOrder{RuntimeDir: b.o.RuntimeDir, StateDir: b.o.StateDir, Stalled: b.stalled, Rota: rotaOf(slices.Index(b.hosts, h), len(b.hosts))}
+	return h.s.ask(ctx, doLook, order, &h.facts)
 }
 
 // lowSpace is the free space below which a disk counts as full: the log and the first images would not fit.
@@ -253,8 +273,17 @@ func (b *boot) fits(f Facts) error {
 
 // look calls all hosts, and judges what they say.
 func (b *boot) look(ctx context.Context) error {
-	ctx, cancel := wait.WithTimeout(ctx, lookMax)
+	ctx, cancel := b.whileAdvancing(ctx, lookMax)
 	defer cancel()
+	if b.o.LaunchAll != nil {
+		addrs, err := ownAddresses()
+		if err == nil {
+			err = b.callAll(ctx, addrs)
+		}
+		if err != nil {
+			return err
+		}
+	}
 	err := b.started(func(h *host) error {
 		sent := time.Now()
 		if err := b.call(ctx, h); err != nil {
@@ -412,7 +441,7 @@ var errUnreached = errors.New("may have to pass a firewall between them")
 
 // try gives the hosts their addresses in a network, and has them reach each other there.
 func (b *boot) try(ctx context.Context, w network) error {
-	ctx, cancel := wait.WithTimeout(ctx, lookMax)
+	ctx, cancel := b.whileAdvancing(ctx, lookMax)
 	defer cancel()
 	for i, h := range b.hosts {
 		h.addr = w.addrs[i]
@@ -464,7 +493,7 @@ func (b *boot) found() error {
 
 // start makes the identities and starts all daemons.
 func (b *boot) start(ctx context.Context) error {
-	ctx, cancel := wait.WithTimeout(ctx, startMax)
+	ctx, cancel := b.whileAdvancing(ctx, startMax)
 	defer cancel()
 	join := b.roll != nil
 	if !join {
@@ -477,47 +506,15 @@ func (b *boot) start(ctx context.Context) error {
 		b.roll.enter(job.NodeID(h.entry.Host), h.addr)
 		peers = append(peers, h.entry.Host+"="+h.addr.String())
 	}
-	names := b.roll.names()
+	names, all := b.roll.names(), strings.Join(peers, ",")
 	return b.started(func(h *host) error {
 		id, err := b.roll.Authority.Admit(job.NodeID(h.entry.Host), h.addr)
 		if err != nil {
 			return err
 		}
 		return h.s.ask(ctx, doStart, local.HostConfig{
-			Dirs: h.facts.Dirs, Lamd: h.facts.Lamd, Identity: id, Peers: strings.Join(peers, ","), Hosts: names,
+			Dirs: h.facts.Dirs, Lamd: h.facts.Lamd, Identity: id, Peers: all, Hosts: names,
 			Spare: h.spare, Slots: cmp.Or(h.entry.Slots, b.o.Slots), Options: b.roll.Options, Shipped: h.shipped, Join: join, Held: b.o.Told != nil,
 		}, &h.boot)
 	})
-}
-
-// await polls until every daemon lists all nodes as alive.
-func (b *boot) await(ctx context.Context) ([]control.Node, error) {
-	ctx, cancel := wait.WithTimeout(ctx, b.o.Wait)
-	defer cancel()
-	var nodes []control.Node
-	for {
-		missing := b.started(func(h *host) error {
-			var list []control.Node
-			if err := h.s.ask(ctx, doNodes, nil, &list); err != nil {
-				return err
-			}
-			for _, o := range b.hosts {
-				if !slices.ContainsFunc(list, func(n control.Node) bool {
-					return string(n.Node) == o.entry.Host && n.State == "alive" && n.Boot >= o.boot // not its former life
-				}) {
-					return apierror.New(apierror.Unavailable, "%s is not alive there", o.entry.Host)
-				}
-			}
-			if h == b.hosts[0] {
-				nodes = list
-			}
-			return nil
-		})
-		if missing == nil {
-			return nodes, nil
-		}
-		if !wait.Sleep(ctx, pollEvery) {
-			return nil, apierror.New(apierror.Unavailable, "not all nodes are alive after %v: %w", b.o.Wait, missing).WithExit(job.ExitNoNodes)
-		}
-	}
 }

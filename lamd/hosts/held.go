@@ -46,11 +46,7 @@ func (b *boot) hold() *Held {
 	ended := make(chan struct{})
 	var all sync.WaitGroup
 	for _, h := range b.hosts {
-		all.Go(func() {
-			for h.s.read(&answer{}) == nil { // the only request that follows is doEnd
-				h.s.ending.Store(true)
-			}
-		})
+		all.Go(h.s.follow)
 	}
 	go func() { // ends with the launchers, which End sees to
 		defer close(ended)
@@ -140,7 +136,7 @@ func (a *agent) succeed(ctx context.Context) (over bool) {
 }
 
 // abandoned runs Heir.NoMajority when it is due, and reports whether this node is to end. The pauses grow to
-// minutes, as all nodes may be asking the batch system.
+// minutes, as it asks the batch system.
 func (a *agent) abandoned(ctx context.Context, answered bool) bool {
 	if answered || a.leaving || len(a.heir.NoMajority) == 0 || a.host.Node() == a.heir.Of {
 		a.unanswered = 0
@@ -149,10 +145,31 @@ func (a *agent) abandoned(ctx context.Context, answered bool) bool {
 	if a.unanswered++; !slices.Contains([]int{4, 8, 16}, a.unanswered) && a.unanswered%32 != 0 {
 		return false
 	}
-	return exec.CommandContext(ctx, a.heir.NoMajority[0], a.heir.NoMajority[1:]...).Run() == nil
+	return a.rota.next() && exec.CommandContext(ctx, a.heir.NoMajority[0], a.heir.NoMajority[1:]...).Run() == nil
 }
 
-// stalledLooks is more looks than any stage of a boot may take.
+// askersMax is how many nodes ask the batch system at a time: it limits the rate of each user's requests.
+const askersMax = 4
+
+// rota says in which rounds a node asks the batch system. Neighbours, which may be lost together, have different ones.
+type rota struct {
+	Round  int `json:"round"`  // the node asks when this is 0
+	Rounds int `json:"rounds"` // after which all have asked
+}
+
+func rotaOf(node, nodes int) rota {
+	rounds := (nodes + askersMax - 1) / askersMax
+	return rota{node % rounds, rounds}
+}
+
+// next reports whether the node asks in this round, and goes on to the next.
+func (r *rota) next() bool {
+	mine := r.Round == 0
+	r.Round = (r.Round + 1) % max(r.Rounds, 1)
+	return mine
+}
+
+// stalledLooks is more looks than a boot may go without progress.
 const stalledLooks = int(lookMax/lookEvery) + 2
 
 // bootAbandoned is abandoned for the time before the heir is known. If the caller's host dies then, its
@@ -161,7 +178,7 @@ func (a *agent) bootAbandoned(ctx context.Context) bool {
 	if a.idleLooks++; len(a.stalled) == 0 || a.leaving || a.idleLooks%stalledLooks != 0 {
 		return false
 	}
-	return exec.CommandContext(ctx, a.stalled[0], a.stalled[1:]...).Run() == nil
+	return a.rota.next() && exec.CommandContext(ctx, a.stalled[0], a.stalled[1:]...).Run() == nil
 }
 
 // turn reports whether this node is to be the heir, because no living node precedes it, or

@@ -23,7 +23,7 @@ import (
 // uses it.
 type session struct {
 	host   string
-	cmd    *exec.Cmd
+	cmd    *exec.Cmd // nil: the agent has connected back, see callAll
 	in     io.WriteCloser
 	out    *bufio.Reader
 	said   *lastWords // on its standard error
@@ -31,7 +31,8 @@ type session struct {
 	heard  bool   // the agent is there
 	told   func() // Options.Told
 
-	ending atomic.Bool // the agent has answered doEnd
+	reading sync.Mutex  // guards out: close may come while an answer is awaited
+	ending  atomic.Bool // the agent has answered doEnd
 }
 
 // lastWords keeps the end of the output of a launcher and of the shell behind it. It is
@@ -66,10 +67,7 @@ const goodbyeMax = 30 * time.Second
 func call(ctx context.Context, host string, line []string) (*session, error) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // its end has to be orderly
 	s := &session{host: host, said: &lastWords{}, cancel: cancel}
-	s.cmd = exec.CommandContext(ctx, line[0], line[1:]...)
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for us, not for the launcher
-	s.cmd.Stderr = s.said
-	s.cmd.WaitDelay = time.Second
+	s.cmd = launcherCommand(ctx, line, s.said)
 	out, err := s.cmd.StdoutPipe()
 	if err == nil {
 		s.in, err = s.cmd.StdinPipe()
@@ -79,10 +77,22 @@ func call(ctx context.Context, host string, line []string) (*session, error) {
 	}
 	if err != nil {
 		cancel()
-		return nil, apierror.New(apierror.Refused, "cannot start %s: %w", line[0], err).WithExit(job.ExitConfig)
+		return nil, cannotStart(s.cmd, err)
 	}
 	s.out = bufio.NewReader(out)
 	return s, nil
+}
+
+func launcherCommand(ctx context.Context, line []string, said *lastWords) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for us, not for the launcher
+	cmd.Stderr = said
+	cmd.WaitDelay = time.Second
+	return cmd
+}
+
+func cannotStart(cmd *exec.Cmd, err error) error {
+	return apierror.New(apierror.Refused, "cannot start %s: %w", cmd.Args[0], err).WithExit(job.ExitConfig)
 }
 
 // ask sends one request and waits for its answer, which goes into out unless that is
@@ -114,7 +124,7 @@ func (s *session) exchange(ctx context.Context, do string, line []byte, out any)
 		if !s.heard {
 			s.cancel() // else the agent has to end in order: see close, which ends the goroutine
 		}
-		return apierror.New(apierror.Unavailable, "no answer in time%s", s.because()).WithExit(job.ExitNoNodes)
+		return apierror.New(apierror.Unavailable, "no answer in time%s", s.said.suffix()).WithExit(job.ExitNoNodes)
 	case err := <-got:
 		s.heard = s.heard || err == nil
 		switch {
@@ -137,6 +147,8 @@ func (s *session) exchange(ctx context.Context, do string, line []byte, out any)
 
 // read takes the next answer; output of shell startup files is skipped.
 func (s *session) read(a *answer) error {
+	s.reading.Lock()
+	defer s.reading.Unlock()
 	for {
 		line, err := s.out.ReadBytes('\n')
 		if err != nil {
@@ -153,8 +165,16 @@ func (s *session) read(a *answer) error {
 	}
 }
 
-func (s *session) because() string {
-	if line := s.said.line(); line != "" {
+// follow reads until the agent has ended. The only request that may be open is doEnd.
+func (s *session) follow() {
+	for s.read(&answer{}) == nil {
+		s.ending.Store(true)
+	}
+}
+
+// suffix returns the last line as the end of a message.
+func (l *lastWords) suffix() string {
+	if line := l.line(); line != "" {
 		return ": " + line
 	}
 	return ""
@@ -170,19 +190,18 @@ const (
 // lost says why there is no agent any more.
 func (s *session) lost() error {
 	_ = s.in.Close()
-	err := s.cmd.Wait()
-	s.cancel()
-	status := 0
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		status = exit.ExitCode()
+	defer s.cancel()
+	if s.cmd == nil {
+		return apierror.New(apierror.Unavailable, "lost (its agent has ended)%s", s.said.suffix()).WithExit(job.ExitNoNodes)
 	}
+	status := exitStatus(s.cmd.Wait())
 	switch status {
 	case notFound, noExec:
-		return apierror.New(apierror.Refused, "there is no lamd%s; install lampause there, at the same place, or use --ship", s.because()).WithExit(job.ExitConfig)
+		return apierror.New(apierror.Refused, "there is no lamd%s; install lampause there, at the same place, or use --ship", s.said.suffix()).WithExit(job.ExitConfig)
 	case sshFault:
-		return apierror.New(apierror.Unavailable, "cannot be reached%s; `%s` has to work without a password", s.because(), s.test()).WithExit(job.ExitNoNodes)
+		return apierror.New(apierror.Unavailable, "cannot be reached%s; `%s` has to work without a password", s.said.suffix(), s.test()).WithExit(job.ExitNoNodes)
 	}
-	return apierror.New(apierror.Unavailable, "lost (%s ended with status %d)%s", s.cmd.Args[0], status, s.because()).WithExit(job.ExitNoNodes)
+	return apierror.New(apierror.Unavailable, "lost (%s ended with status %d)%s", s.cmd.Args[0], status, s.said.suffix()).WithExit(job.ExitNoNodes)
 }
 
 // test is a command by which the user can see the same fault.
@@ -190,9 +209,13 @@ func (s *session) test() string { return s.cmd.Args[0] + " " + s.host + " true" 
 
 // close ends the session: the agent undoes what it was not told to keep.
 func (s *session) close() {
-	_ = s.in.Close()
 	timer := time.AfterFunc(goodbyeMax, s.cancel)
 	defer timer.Stop()
-	_ = s.cmd.Wait()
+	_ = s.in.Close()
+	if s.cmd == nil {
+		s.follow()
+	} else {
+		_ = s.cmd.Wait()
+	}
 	s.cancel()
 }

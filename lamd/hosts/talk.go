@@ -51,6 +51,7 @@ type lookOrder struct {
 	StateDir   string `json:"state_dir,omitempty"`
 
 	Stalled []string `json:"stalled,omitempty"` // Heir.NoMajority, for a boot that does not go on
+	Rota    rota     `json:"rota,omitzero"`
 }
 
 // haltOrder is for directories that look returned.

@@ -156,15 +156,27 @@ func (c *Cluster) namespaces() *syscall.SysProcAttr {
 // which would take half a minute to notice. Its jobs are requeued.
 func (c *Cluster) PowerOff(node string) {
 	c.t.Helper()
+	c.crash(node)
+	for _, state := range []string{"DRAIN", "DOWN"} { // an answer still under way would end DOWN alone
+		c.output(c.Command("scontrol", "update", "NodeName="+node, "State="+state, "Reason=off"))
+	}
+}
+
+// Reset ends a node at once, and boots it before Slurm has missed it. It stays in its jobs.
+func (c *Cluster) Reset(node string) {
+	c.t.Helper()
+	c.crash(node)
+	c.boot(node, c.machines[node].args...)
+}
+
+func (c *Cluster) crash(node string) {
+	c.t.Helper()
 	if c.site { // else its kernel would close its connections to the others
 		c.output(exec.CommandContext(c.t.Context(), "nsenter", "--net="+c.lan(), "ip", "link", "delete", node))
 	}
 	c.machines[node].on = false
 	if err := c.machines[node].off(); err != nil {
 		c.t.Error(err)
-	}
-	for _, state := range []string{"DRAIN", "DOWN"} { // an answer still under way would end DOWN alone
-		c.output(c.Command("scontrol", "update", "NodeName="+node, "State="+state, "Reason=off"))
 	}
 }
 

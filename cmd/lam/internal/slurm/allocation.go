@@ -1,5 +1,5 @@
 // Package slurm runs the program of lam srun in a Slurm allocation. On one node that is a single job
-// step (Allocation.Step). On several it is a cluster with a step for each node (OnNodes), in which
+// step (Allocation.Step). On several it is a cluster with a task on each node (OnNodes), in which
 // another node takes over if that of the batch script dies (Heir). Package batch carries the program
 // from one allocation to the next.
 package slurm

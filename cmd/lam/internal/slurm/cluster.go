@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/cmd/lam/internal/step/layout"
 	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
 	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/lamd/hosts"
@@ -129,14 +130,42 @@ func (a *Allocation) steps(s spread) hosts.Options {
 	return hosts.Options{
 		Hosts: s.hosts, Spares: s.spares, Network: "tap", Version: version.Build().String(), Wait: local.DefaultWait,
 		RuntimeDir: in("LAM_RUNTIME_DIR", "/tmp"), StateDir: in("LAM_STATE_DIR", a.Env.Temp) + "-state",
-		Daemon: []string{"--hang-grace=40s"}, // Slurm suspends and resumes the nodes of a job many seconds apart
-		Say:    func(string) {},              // the script's output is the program's
-		// A step has all that the job has on its host, unless it asks for less, as by these variables.
-		Launcher: append(append(without(exactVariables()), a.unexported()...),
-			"srun", "--overlap", "--nodes=1", "--ntasks=1", "--mem=0",
-			"--no-kill", "--kill-on-bad-exit=0", "--wait=0", "--cpu-bind=none", "--mpi=none", "--export=ALL", "--nodelist",
-		),
+		Daemon:   []string{"--hang-grace=40s"}, // Slurm suspends and resumes the nodes of a job many seconds apart
+		Say:      func(string) {},              // the script's output is the program's
+		Launcher: a.stepOn(1, "--nodelist"), LaunchAll: a.oneStep(s),
 	}
+}
+
+// ownStepsMax is the number of nodes up to which each has a step of its own. A step takes two requests of the 30
+// that Slurm's rate limit allows at once, and four ports. But one step for all, if it loses a node, keeps the job
+// in the state COMPLETING for a minute.
+const ownStepsMax = 4
+
+// oneStep returns hosts.Options.LaunchAll.
+func (a *Allocation) oneStep(s spread) []string {
+	if len(s.hosts) <= ownStepsMax {
+		return nil
+	}
+	var names []string
+	for _, h := range s.hosts {
+		names = append(names, h.Host)
+	}
+	// srun must be done with the streams of every other node, or the loss of that ends the step. slurmstepd holds a
+	// task's standard error open, and with --error=none srun still reads it: so only the task on this node has one.
+	here := max(slices.Index(names, a.Env.Get("SLURMD_NODENAME")), 0)
+	srun := a.stepOn(len(names), "--input=none", "--output=all", "--error="+strconv.Itoa(here), "--nodelist="+layout.Hostlist(names))
+	// A site may have a step killed on all nodes when one runs out of memory. Slurm before 24.11 would refuse the option.
+	return append([]string{envProgram, "SLURM_OOM_KILL_STEP=0"}, srun...)
+}
+
+// stepOn returns the srun of a step with one task on each of some nodes. A step has all that the job has on its
+// hosts, unless it asks for less, as by exactVariables.
+func (a *Allocation) stepOn(nodes int, more ...string) []string {
+	n := strconv.Itoa(nodes)
+	return slices.Concat(without(exactVariables()), a.unexported(), []string{
+		"srun", "--overlap", "--nodes=" + n, "--ntasks=" + n, "--mem=0",
+		"--no-kill", "--kill-on-bad-exit=0", "--wait=0", "--cpu-bind=none", "--mpi=none", "--export=ALL",
+	}, more)
 }
 
 // unexported returns the variables by which the submitter found Slurm, as far as the job lacks them (--export).

@@ -33,6 +33,7 @@ func TestScriptsOnNodes(t *testing.T) {
 		{Name: "habits", Nodes: 3, Tell: keepsHabits},
 		{Name: "many-steps", Nodes: 4, Tell: runsManySteps},
 		{Name: "no-disk", Nodes: 3, Tell: hasNoDisk},
+		{Name: "one-step", Nodes: 5, Tell: sharesOneStep},
 		{Name: "promoted-sbatch", Nodes: 3, Tell: isPromoted([]string{"lam", "sbatch"}, "srun")},
 		{Name: "promoted-srun", Nodes: 3, Tell: isPromoted([]string{"sbatch"}, "lam srun")},
 		{Name: "own-output", Nodes: 2, Tell: readsOwnOutput},
@@ -72,6 +73,30 @@ func keepsHabits(t *testing.T, c *slurmtest.Cluster) {
 		read(t, c, "token")+numbers.String()+"named\nnamed\nsystem ssh archive.invalid store\nadopted\n2 0027 1000 RUNNING\nlast\n")
 	if !strings.Contains(said, "from checkpoint") || !strings.Contains(said, "1 recovery") {
 		t.Errorf("no restart, or no recovery:\n%s", said)
+	}
+}
+
+// sharesOneStep: all daemons are in one step, which outlives a node that reboots and one that Slurm takes away.
+func sharesOneStep(t *testing.T, c *slurmtest.Cluster) {
+	id := c.SubmitBy([]string{"lam", "sbatch"}, "#!/bin/bash\npause here\nsrun echo task\n",
+		"--nodes=5", "--ntasks-per-node=1", "--lam-spares=2", "--lam-interval=1s", "--no-kill", "--output=out")
+	c.AwaitText(".lam/slurm-lam-"+id+"/script/step.json", `"marks": {`, limit)
+	for i, lose := range []func(string){c.Reset, c.PowerOff} {
+		lose(c.Nodes[1+i])
+		c.Until(id, limit, "recovered", func(job map[string]string) bool {
+			if job["JobState"] != "RUNNING" {
+				t.Fatalf("the job is %s:\n%s", job["JobState"], read(t, c, "out"))
+			}
+			return strings.Count(read(t, c, "out"), "recovered") > i
+		})
+	}
+	write(t, c, "go.here", "")
+	if job := c.Await(id, limit, "COMPLETED"); job["Restarts"] != "0" {
+		t.Errorf("%s restarts", job["Restarts"])
+	}
+	said := wantOutput(t, c, "out", "task\ntask\ntask\n")
+	if steps := slices.DeleteFunc(c.Usage(id), func(u slurmtest.Usage) bool { return u.Name != "lamd" }); len(steps) != 1 {
+		t.Errorf("steps of daemons: %v\n%s", steps, said)
 	}
 }
 
