@@ -52,6 +52,9 @@ func (s *Server) Export() ([]byte, error) {
 		return nil, fmt.Errorf("pmi: export: the server is not paused")
 	}
 	b := blob{Version: blobVersion, State: s.state, Pipes: map[job.Rank]inFlight{}}
+	if s.lacksKeys || s.cfg.Recall && s.state.Done > 0 && len(s.conns) < s.cfg.Size {
+		b.Version, b.State.KVS = blobWithoutKeys, map[string]string{}
+	}
 	for _, r := range s.locals() {
 		c := s.conns[r]
 		unread, err := c.drain()
@@ -100,7 +103,11 @@ func (s *Server) Import(data []byte) error {
 	s.endBarriers()
 	s.barriers, s.endBarriers = context.WithCancel(context.Background())
 	b.State.Size, b.State.Mapping, b.State.Job = s.state.Size, s.state.Mapping, s.state.Job
-	s.state, s.imported, s.gone = b.State, true, nil
+	lacksKeys := b.Version == blobWithoutKeys
+	if lacksKeys && !s.lacksKeys && sameBarriers(s.state, b.State) {
+		b.State.KVS, lacksKeys = s.state.KVS, false
+	}
+	s.state, s.imported, s.gone, s.lacksKeys, s.recalling = b.State, true, nil, lacksKeys, false
 	for _, r := range s.locals() {
 		c := s.conns[r]
 		if _, err := c.drain(); err != nil {

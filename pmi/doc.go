@@ -17,7 +17,7 @@
 // Others, which answer with the puts of all pods when all have arrived. Barriers
 // are idempotent: after a rollback each pod repeats its newest completed barrier,
 // because another pod of the same epoch may have been stopped before it saw that
-// barrier complete.
+// barrier complete. With Config.Recall, an exported state lacks the puts of other pods.
 //
 // # The hang in MPI_Finalize
 //

@@ -68,7 +68,7 @@ func TestDecodeBlob(t *testing.T) {
 	}{
 		"whole":              {func(*blob) {}, true},
 		"nothing of our own": {func(b *blob) { b.State.Own = nil }, true},
-		"another version":    {func(b *blob) { b.Version++ }, false},
+		"another version":    {func(b *blob) { b.Version = blobWithoutKeys + 1 }, false},
 		"no keys":            {func(b *blob) { b.State.KVS = nil }, false},
 		"no ranks":           {func(b *blob) { b.State.Ranks = nil }, false},
 		"an empty rank":      {func(b *blob) { b.State.Ranks[0] = nil }, false},

@@ -56,6 +56,10 @@ type Config struct {
 	Events  Listener
 	Log     zerolog.Logger
 
+	// Recall, which is optional, says that Others also answer any completed barrier, without a new arrival of the
+	// other pods. Export then leaves their puts out.
+	Recall bool
+
 	// Deprecated: Set Others. This field is used only if that is nil.
 	Fencer Fencer
 }
@@ -86,6 +90,8 @@ type Server struct {
 	paused      bool
 	closed      bool
 	imported    bool            // OnRestore is due at Resume
+	lacksKeys   bool            // state.KVS lacks the puts of the imported barriers
+	recalling   bool            // they are being fetched
 	probing     bool            // a probe of the sockets is under way
 	barriers    context.Context //nolint:containedctx // of all outstanding barriers
 	endBarriers context.CancelFunc
@@ -218,6 +224,10 @@ func (s *Server) read(c *conn) {
 // consume steps through the complete lines of a rank. Precondition: mu held.
 func (s *Server) consume(c *conn) {
 	for {
+		if s.lacksKeys && needsKeys(c.in) {
+			s.startRecall()
+			break
+		}
 		line, ok := c.line()
 		if !ok {
 			break
@@ -277,19 +287,23 @@ func (s *Server) step(e Event) {
 	}
 }
 
-// barrier carries one barrier out. It repeats the request until that succeeds or
-// ctx ends.
+// barrier carries one barrier out.
 func (s *Server) barrier(ctx context.Context, f Barrier) {
 	defer s.wg.Done()
+	puts := s.meet(ctx, f)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if ctx.Err() == nil && s.await() && ctx.Err() == nil {
+		s.step(OnBarrier{Seq: f.Seq, Puts: puts})
+	}
+}
+
+// meet repeats a request to the others until that succeeds or ctx ends.
+func (s *Server) meet(ctx context.Context, f Barrier) map[string]string {
 	for ctx.Err() == nil {
 		puts, err := s.cfg.meet(ctx, f)
 		if err == nil {
-			s.mu.Lock()
-			if s.await() && ctx.Err() == nil {
-				s.step(OnBarrier{Seq: f.Seq, Puts: puts})
-			}
-			s.mu.Unlock()
-			return
+			return puts
 		}
 		s.cfg.Log.Debug().Err(err).Int("seq", f.Seq).Msg("barrier not complete; asking again")
 		select {
@@ -297,6 +311,7 @@ func (s *Server) barrier(ctx context.Context, f Barrier) {
 		case <-time.After(barrierRetry):
 		}
 	}
+	return nil
 }
 
 // probe looks at the sockets of waiting ranks once.

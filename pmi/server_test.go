@@ -66,7 +66,14 @@ type client struct {
 func serve(t *testing.T, local ...job.Rank) (*Server, *meeting, *events, func(job.Rank) client) {
 	t.Helper()
 	m, ev := &meeting{}, &events{}
-	s, err := New(Config{KVSName: "kvs", Size: len(local), Local: local, Others: m, Prober: noProbe{}, Events: ev, Log: zerolog.New(zerolog.NewTestWriter(t))})
+	s, dial := serveWith(t, Config{KVSName: "kvs", Size: len(local), Local: local, Others: m, Events: ev})
+	return s, m, ev, dial
+}
+
+func serveWith(t *testing.T, cfg Config) (*Server, func(job.Rank) client) {
+	t.Helper()
+	cfg.Prober, cfg.Log = noProbe{}, zerolog.New(zerolog.NewTestWriter(t))
+	s, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +81,7 @@ func serve(t *testing.T, local ...job.Rank) (*Server, *meeting, *events, func(jo
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
 	t.Cleanup(func() { cancel(); <-done })
-	return s, m, ev, func(r job.Rank) client {
+	return s, func(r job.Rank) client {
 		f := s.RankEnd(r)
 		return client{t, f, bufio.NewReader(f)}
 	}

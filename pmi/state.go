@@ -177,6 +177,9 @@ type inFlight struct {
 // first in a job of one rank.
 const blobVersion = 2
 
+// blobWithoutKeys is the version of a state whose KVS is left out; see Config.Recall.
+const blobWithoutKeys = 3
+
 // maxBlob bounds an imported blob, in bytes.
 const maxBlob = 64 << 20
 
@@ -185,7 +188,7 @@ func decodeBlob(b []byte) (blob, error) {
 	if len(b) > maxBlob {
 		return x, fmt.Errorf("pmi: state of %d bytes is too large", len(b))
 	}
-	if err := statefile.Format(blobVersion).Check("pmi: state", b); err != nil {
+	if err := statefile.Format(blobWithoutKeys).Check("pmi: state", b); err != nil {
 		return x, err
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
@@ -196,8 +199,8 @@ func decodeBlob(b []byte) (blob, error) {
 	switch met := min(x.State.Size, 2); {
 	case x.Version == 1 && x.State.Done >= met:
 		x.State.Met = met
-	case x.Version != 1 && x.Version != blobVersion:
-		return x, fmt.Errorf("pmi: state has version %d, want %d", x.Version, blobVersion)
+	case x.Version < 1:
+		return x, fmt.Errorf("pmi: state has version %d, want 1 to %d", x.Version, blobWithoutKeys)
 	}
 	if x.State.KVS == nil || x.State.Ranks == nil {
 		return x, fmt.Errorf("pmi: decode state: fields are missing")

@@ -105,6 +105,7 @@ type Barrier struct {
 	Puts  map[string]string // of this pod
 	Early bool              // complete it now, for all: the hang in MPI_Finalize
 	Ask   bool              // no arrival: only wait for its completion
+	Again bool              // the pod has completed it, and needs no puts
 }
 
 // Step maps a state and an event to the next state and the actions to carry
@@ -369,7 +370,7 @@ func (s *State) restore(now time.Duration) []Action {
 	}
 	var out []Action
 	if s.Done > 0 {
-		out = append(out, DoBarrier{Barrier{Seq: s.Done, Puts: maps.Clone(s.History[s.Done-1])}})
+		out = append(out, DoBarrier{Barrier{Seq: s.Done, Puts: maps.Clone(s.History[s.Done-1]), Again: true}})
 	}
 	return append(out, s.post()...)
 }

@@ -27,7 +27,12 @@ type ask struct {
 	work   string // in Model.Work
 	body   func() any
 	source job.NodeID // of an image that has to be fetched first
+	whole  int        // bytes of JSON that the node has to unpack from the tree, if they are more than it got
+	listed int        // pods in its address book
 	reply  *podapi.PhaseReply
+	pulled []podapi.Barrier // in place of reply
+	ends   func()           // follows the work on the node; may be nil
+	then   func()           // follows the answer; may be nil
 }
 
 // askOf says what an action asks of a node. Ops that are in no bill cost as much as the emptiest
@@ -38,12 +43,14 @@ func (s *sim) askOf(act conduct.Action) ask {
 	switch a := act.(type) {
 	case conduct.Call:
 		op := string(a.Request.Op)
-		q := ask{kind: op, ref: a.Ref, node: a.Node, limit: a.Timeout, work: op, body: func() any { return a.Request }, reply: &podapi.PhaseReply{}}
+		q := ask{listed: len(a.Request.Book), kind: op, ref: a.Ref, node: a.Node, limit: a.Timeout, work: op, body: func() any { return a.Request }, reply: &podapi.PhaseReply{}}
 		switch a.Request.Op {
 		case podapi.OpWrite:
 			q.direct, q.reply.Written = true, written(a)
 		case podapi.OpStop:
 			q.reply.BookSum = s.bookSum(a.Request.Lost)
+		case podapi.OpRelease:
+			q.ends = func() { s.resumePMI(a.Pod) }
 		case podapi.OpCommit, podapi.OpAbandon, podapi.OpLoad:
 			q.work = least
 		}
@@ -52,7 +59,7 @@ func (s *sim) askOf(act conduct.Action) ask {
 		if !a.Spec.Restore {
 			s.book = a.Spec.Book
 		}
-		return ask{kind: workStart, ref: a.Ref, node: a.Node, limit: a.Timeout, work: workStart, body: func() any { return a.Spec }}
+		return ask{listed: len(a.Spec.Book), whole: s.specBytes(a.Spec), kind: workStart, ref: a.Ref, node: a.Node, limit: a.Timeout, work: workStart, body: func() any { return a.Spec }}
 	case conduct.KillPod:
 		return ask{kind: "kill", ref: a.Ref, node: a.Node, limit: a.Timeout, body: itself}
 	case conduct.Copy:
@@ -75,10 +82,20 @@ func (s *sim) askOf(act conduct.Action) ask {
 			}
 		}
 		return q
+	case conduct.PullBarriers:
+		return ask{kind: "pull", ref: a.Ref, node: a.Node, limit: a.Timeout, body: func() any { return struct{}{} }, pulled: []podapi.Barrier{{Pod: a.Pod, Seq: 1, Puts: s.pmi.puts[a.Pod]}}}
 	case conduct.Drop:
 		return ask{kind: "drop", node: a.Node, direct: true, body: itself}
 	}
 	return ask{}
+}
+
+// specBytes is about the size of each pod's spec.
+func (s *sim) specBytes(spec podapi.PodSpec) int {
+	if s.specSize == 0 {
+		s.specSize = size(spec)
+	}
+	return s.specSize
 }
 
 // bookSum is what the survivors of the one loss say of the address book with which they were started.
@@ -114,6 +131,8 @@ func (s *sim) carryOut(acts []conduct.Action) {
 			s.propose(a.Ref, a.Command)
 		case conduct.Answer:
 			s.answer = &a
+		case conduct.BarrierAnswer:
+			s.meet(a)
 		default:
 			if q := s.askOf(a); q.kind != "" {
 				groups[q.kind] = append(groups[q.kind], q)
@@ -122,7 +141,7 @@ func (s *sim) carryOut(acts []conduct.Action) {
 	}
 	for _, kind := range slices.Sorted(maps.Keys(groups)) {
 		asks := groups[kind]
-		if !asks[0].direct && len(asks) > tree.Arity {
+		if !asks[0].direct && (len(asks) > tree.Arity || asks[0].listed > tree.Arity) {
 			s.relay(asks)
 			continue
 		}
@@ -142,13 +161,15 @@ func (s *sim) begin(q ask) (done func()) {
 	sent := s.now
 	return func() {
 		s.open--
-		if q.ref == 0 {
-			return
-		}
-		if s.now-sent > q.limit {
+		if q.limit > 0 && s.now-sent > q.limit {
 			s.late(q.kind)
 		}
-		s.step(conduct.Done{Ref: q.ref, Reply: q.reply})
+		if q.ref != 0 {
+			s.step(conduct.Done{Ref: q.ref, Reply: q.reply, Barriers: q.pulled})
+		}
+		if q.then != nil {
+			q.then()
+		}
 	}
 }
 
@@ -167,7 +188,14 @@ func (s *sim) perform(q ask, then func(reply int)) {
 			if q.reply != nil && q.reply.Written != nil {
 				q.reply.TimesMS = map[string]float64{"pod": millis(s.now - begun)}
 			}
-			then(size(q.reply))
+			if q.ends != nil {
+				q.ends()
+			}
+			if q.pulled != nil {
+				then(size(q.pulled))
+			} else {
+				then(size(q.reply))
+			}
 		})
 	}
 	if q.source == "" {
@@ -253,7 +281,7 @@ func (s *sim) pass(t trip, h *host, then func(reply int)) {
 		done()
 		return
 	}
-	s.compute(h, s.coding(got+t.common), func() { s.perform(q, func(reply int) { gather(reply + answerBytes) }) })
+	s.compute(h, s.coding(got+max(t.common, q.whole)), func() { s.perform(q, func(reply int) { gather(reply + answerBytes) }) })
 }
 
 // followers is how many other nodes have the log at most: the voters.

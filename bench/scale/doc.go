@@ -1,5 +1,5 @@
 // Package scale is a SIMULATION of clusters larger than a machine can hold, in virtual time. A
-// job with one rank on each node starts, takes checkpoints, loses a node and continues on the only spare.
+// job starts, exchanges the addresses of its ranks, takes checkpoints, loses a node and continues on the only spare.
 // Measure takes the same figures from real local clusters, Fit makes a Model of them, and
 // Simulate plays it for any number of nodes. The same model and seed give the same figures.
 //
@@ -10,7 +10,8 @@
 //   - the shape of the tree along which the leader asks (membership/tree);
 //   - the leader's table of evidence about other nodes (membership.Observer);
 //   - the sizes of requests, replies and entries of the log, which are encoded for that; how the
-//     requests to many nodes are packed (internal/treeload), and which nodes keep an epoch's record.
+//     requests to many nodes are packed (internal/treeload), and which nodes keep an epoch's record;
+//   - what a pod's PMI server asks for after a recovery (pmi.Step).
 //
 // Modelled, by Model: latency and bandwidth, which are assumptions; processor time for each message
 // and each byte of JSON; an entry of the log; what a node takes for each request; the way of the
@@ -21,8 +22,9 @@
 // Left out:
 //
 //   - gossip. The leader finds the loss alone, as requests for leases cease; gossip is faster.
-//   - what the program adds. The measured one sleeps: it has next to no memory, and no connections
-//     or PMI barriers. Their cost does not show here, nor does the pairing of connections.
+//   - what the program adds. The measured one sleeps: it has next to no memory, and no connections.
+//     Whatever Model.Ranks says, an image is that of one such rank. Connections are not paired, and
+//     no rank reads the addresses that its pod gets.
 //   - nodes that are slower than others, for the slowest of which every barrier waits; switches,
 //     lost packets, TLS; work of a pod that grows with the job, such as its table of neighbours.
 //   - that threads take turns: work keeps a core until it is done, so a short one may wait for long.

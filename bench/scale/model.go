@@ -9,6 +9,10 @@ type Model struct {
 	Gbits     float64 `json:"gbit_s"`     // of a host's link, in each direction
 	Cores     int     `json:"cores"`      // on which a host works on requests at the same time
 
+	// Assumptions about the job.
+	Ranks    int `json:"ranks,omitempty"`     // on each node, as far as job.MaxRanks allows; 0 = 1
+	PutBytes int `json:"put_bytes,omitempty"` // of the address that a rank publishes through PMI; 0 = it does not use PMI
+
 	// Shared says that all nodes are in one machine, and have its Cores together.
 	Shared bool `json:"shared,omitempty"`
 
@@ -38,6 +42,7 @@ const (
 // local returns the model for nodes that are all in one machine, which has no network to speak of.
 func (m Model) local(cores int) Model {
 	m.Shared, m.Cores, m.LatencyUS, m.Gbits = true, cores, 0, 0
+	m.Ranks, m.PutBytes = 0, 0 // as in the measured job
 	return m
 }
 
@@ -48,6 +53,7 @@ type Figures map[string]float64
 // What reports show of Figures.
 const (
 	Launch   = "launch"   // from the submission until all pods run; simulated only
+	Exchange = "exchange" // from there until all have the ranks' addresses; simulated only
 	Lease    = "lease"    // the slowest request for a lease, in the whole story; simulated only
 	Barrier  = "copy"     // a call to all pods and their answers: capture-recv, in which these have nothing to do
 	Stall    = "stall"    // ranks are frozen for a checkpoint

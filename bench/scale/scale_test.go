@@ -133,6 +133,23 @@ func TestBytesGrowWithTheNodes(t *testing.T) {
 	}
 }
 
+// TestAddressesOfFullNodes: only the ranks' addresses have to reach every node whole, and only once. The leader sends
+// them no more often in a larger job.
+func TestAddressesOfFullNodes(t *testing.T) {
+	m := known()
+	m.Ranks, m.PutBytes = 128, 50
+	few, many := simulate(t, m, 65, 1), simulate(t, m, 260, 1)
+	for what, of := range map[string][2]int{
+		"launch":                   {few.Launch.AllBytes, many.Launch.AllBytes},
+		"recovery":                 {few.Recovery.AllBytes, many.Recovery.AllBytes},
+		"exchange, for the leader": {few.Exchange.Bytes, many.Exchange.Bytes},
+	} {
+		if ratio := float64(of[1]) / float64(of[0]); !(ratio < 6) {
+			t.Errorf("%s: four times the nodes send %.1f times the bytes", what, ratio)
+		}
+	}
+}
+
 // TestLeasesWaitForOtherWork at the leader.
 func TestLeasesWaitForOtherWork(t *testing.T) {
 	m := known()

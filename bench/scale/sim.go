@@ -21,8 +21,11 @@ import (
 // Result is what a simulation has found. All but Cores follows from model and seed alone.
 type Result struct {
 	Nodes      int        `json:"nodes"` // with ranks; there is a spare as well
+	Ranks      int        `json:"ranks,omitempty"`
 	Depth      int        `json:"depth"` // of the tree of a barrier, 0 when all are asked directly
 	MS         Figures    `json:"ms"`
+	Launch     Traffic    `json:"launch,omitzero"`
+	Exchange   Traffic    `json:"exchange,omitzero"`
 	Checkpoint Traffic    `json:"checkpoint"`
 	Recovery   Traffic    `json:"recovery"`
 	Late       []string   `json:"late,omitempty"` // kinds of requests that took longer than the conductor allows
@@ -51,9 +54,11 @@ type sim struct {
 	timer    time.Duration // when the core gets its next Tick
 	heard    map[job.NodeID]time.Duration
 
-	book    []job.PodAddress // with which the pods were started
-	sum     string           // see bookSum
-	slowest time.Duration    // of the requests for leases
+	pmi      exchange
+	specSize int              // see specBytes
+	book     []job.PodAddress // with which the pods were started
+	sum      string           // see bookSum
+	slowest  time.Duration    // of the requests for leases
 
 	open      int             // requests and proposals on their way
 	answer    *conduct.Answer // to the newest request for a checkpoint
@@ -79,10 +84,16 @@ const (
 func Simulate(ctx context.Context, m Model, nodes int, seed uint64) (Result, error) {
 	runtime.LockOSThread() // its processor time is read
 	defer runtime.UnlockOSThread()
+	m.Ranks = max(min(m.Ranks, job.MaxRanks/nodes), 1)
 	s := newSim(m, nodes)
-	s.propose(0, scheduler.Command{Submit: &scheduler.Submit{Key: "k", Spec: spec(nodes)}})
-	err := s.until(ctx, "start", func() bool { return s.open == 0 })
-	launch := s.now - time.Second
+	s.result.Ranks = nodes * m.Ranks
+	s.propose(0, scheduler.Command{Submit: &scheduler.Submit{Key: "k", Spec: spec(s.result.Ranks)}})
+	launch, err := s.quiet(ctx, "start", &s.result.Launch)
+	var met time.Duration
+	if err == nil {
+		s.exchangeAddresses()
+		met, err = s.quiet(ctx, Exchange, &s.result.Exchange)
+	}
 	var commit, sealed time.Duration
 	for i := 0; i < checkpoints && err == nil; i++ {
 		var c, q time.Duration
@@ -99,7 +110,7 @@ func Simulate(ctx context.Context, m Model, nodes int, seed uint64) (Result, err
 	j := s.state.Jobs[theJob]
 	f := figuresOf(s.committed, j.Bills[0].MS)
 	f[Commit], f[Sealed], f[Detect] = millis(commit), millis(sealed), millis(detect)
-	f[Launch], f[Lease] = millis(launch), millis(s.slowest)
+	f[Launch], f[Exchange], f[Lease] = millis(launch), millis(met), millis(s.slowest)
 	s.result.MS, s.result.Spare = f, j.Pods[j.Bills[0].Pods[0]].Node
 	s.result.Cores.SecondMS = millis(s.idle) / (s.now - time.Second).Seconds()
 	return s.result, nil
@@ -123,7 +134,7 @@ func newSim(m Model, nodes int) *sim {
 			cpu = make(servers, m.Cores)
 		}
 		h := &host{id: job.NodeID(fmt.Sprintf("n%d", i+1)), cpu: cpu, in: servers{0}, out: servers{0}}
-		n := scheduler.Node{ID: h.id, Addr: fmt.Sprintf("10.0.%d.%d", i/250, i%250+1), Boot: 1, Role: scheduler.Compute, Slots: 1, State: scheduler.Alive, Machine: machine}
+		n := scheduler.Node{ID: h.id, Addr: fmt.Sprintf("10.0.%d.%d", i/250, i%250+1), Boot: 1, Role: scheduler.Compute, Slots: m.Ranks, State: scheduler.Alive, Machine: machine}
 		if i == nodes {
 			n.Role = scheduler.Spare
 		}
@@ -164,6 +175,14 @@ func (s *sim) until(ctx context.Context, what string, done func() bool) error {
 	return nil
 }
 
+// quiet waits until no request is under way, and returns how long that took. It moves the traffic so far to sent.
+func (s *sim) quiet(ctx context.Context, what string, sent *Traffic) (time.Duration, error) {
+	begun := s.now
+	err := s.until(ctx, what, func() bool { return s.open == 0 && s.state.Jobs[theJob] != nil })
+	*sent, s.traffic = s.traffic, Traffic{}
+	return s.now - begun, err
+}
+
 // checkpoint takes a checkpoint, and returns how long it took until it was committed, and until all was quiet.
 func (s *sim) checkpoint(ctx context.Context) (commit, sealed time.Duration, err error) {
 	begun := s.now
@@ -193,7 +212,10 @@ func (s *sim) lose(ctx context.Context, rnd *rand.Rand) (detect time.Duration, e
 	}
 	detect = s.now - at
 	err = s.until(ctx, "recovery", func() bool { return s.state.Jobs[theJob].State == job.Running })
-	s.result.Recovery, s.result.Cores.RecoveryMS = s.traffic, millis(s.busy)
+	if err == nil {
+		_, err = s.quiet(ctx, "recovery", &s.result.Recovery)
+	}
+	s.result.Cores.RecoveryMS = millis(s.busy)
 	return detect, err
 }
 

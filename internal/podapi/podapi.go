@@ -120,12 +120,12 @@ type PhaseRequest struct {
 	Header
 	Op         Op                 `json:"op"`
 	Epoch      job.Epoch          `json:"epoch"`
-	DeadlineMS int64              `json:"deadline_ms"`     // from receipt or the job's last progress, CLOCK_MONOTONIC
-	Peers      json.RawMessage    `json:"peers,omitempty"` // Resume: the other ends of this pod's connections, as stream.Match returned them
-	Lost       []job.PodIndex     `json:"lost,omitempty"`  // Rollback: pods that are rebuilt
-	Book       []job.PodAddress   `json:"book,omitempty"`  // Rollback, Restore: the new address book
-	Moved      []job.PodAddress   `json:"moved,omitempty"` // Rollback: in place of Book, its lines that have changed
-	Placement  []job.PodPlacement `json:"placement,omitempty"`
+	DeadlineMS int64              `json:"deadline_ms"`          // from receipt or the job's last progress, CLOCK_MONOTONIC
+	Peers      json.RawMessage    `json:"peers,omitempty"`      // Resume: the other ends of this pod's connections, as stream.Match returned them
+	Lost       []job.PodIndex     `json:"lost,omitempty"`       // Rollback: pods that are rebuilt
+	Book       []job.PodAddress   `json:"book,omitempty"`       // Rollback, Restore: the new address book
+	Moved      []job.PodAddress   `json:"moved,omitempty"`      // Rollback: in place of Book, its lines that have changed
+	Placement  []job.PodPlacement `json:"placement,omitempty"`  // not sent any more: no supervisor has ever read it
 	SetDigest  string             `json:"set_digest,omitempty"` // Commit
 	RaftIndex  uint64             `json:"raft_index,omitempty"` // Commit
 	Claim      string             `json:"claim,omitempty"`      // Files: the same for all pods, and unique to this attempt
@@ -218,10 +218,11 @@ type Barrier struct {
 	// Early completes the barrier now and for all pods, including those that arrive later. It is the cure for
 	// the hang of MPI_Finalize (package pmi).
 	Early bool `json:"early,omitempty"`
-	// Ask only waits for the barrier to complete, and does not count as an arrival. A pod also repeats its
-	// newest completed barrier after a rollback, as an arrival, because other pods of the epoch may not have
-	// seen it complete.
+	// Ask only waits for the barrier to complete, and does not count as an arrival.
 	Ask bool `json:"ask,omitempty"`
+	// Again is an arrival that is answered at once, without puts. A pod repeats its newest completed barrier
+	// after a rollback, because other pods of the epoch may not have seen it complete.
+	Again bool `json:"again,omitempty"`
 }
 
 // BarrierReply carries the union of all pods' puts of that barrier.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/membership/tree"
@@ -21,7 +22,8 @@ import (
 // job, and one of each per pod would grow with its square.
 type Load struct {
 	Common map[string]json.RawMessage     `json:"common,omitempty"` // fields of bodies
-	Parts  map[job.NodeID]json.RawMessage `json:"parts"`            // lists of part
+	Lists  *ranges                        `json:"lists,omitempty"`
+	Parts  map[job.NodeID]json.RawMessage `json:"parts"` // lists of part
 }
 
 // Part is what one node is asked for.
@@ -31,6 +33,7 @@ type Part struct {
 	Kind   nodeapi.Kind    `json:"kind"`
 	Body   json.RawMessage `json:"body,omitempty"`
 	Common []string        `json:"common,omitempty"` // fields of Body that are to be taken from the load
+	Lists  bool            `json:"lists,omitempty"`  // likewise its lists
 }
 
 // commonMin is the size of the smallest field, in bytes of JSON, that is worth sending only
@@ -38,8 +41,11 @@ type Part struct {
 const commonMin = 32
 
 // Pack makes the payload out of asks, of which there is at least one.
-func Pack(asks []nodeapi.Ask) (json.RawMessage, error) {
-	l, err := loadOf(asks)
+func Pack(asks []nodeapi.Ask) (json.RawMessage, error) { return new(Packer).Pack(asks) }
+
+// Pack is the function Pack.
+func (k *Packer) Pack(asks []nodeapi.Ask) (json.RawMessage, error) {
+	l, err := k.loadOf(asks)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +57,7 @@ func Pack(asks []nodeapi.Ask) (json.RawMessage, error) {
 //
 // Expected errors: a body cannot be encoded.
 func Weigh(asks []nodeapi.Ask) (common, each int, err error) {
-	l, err := loadOf(asks)
+	l, err := new(Packer).loadOf(asks)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -59,23 +65,38 @@ func Weigh(asks []nodeapi.Ask) (common, each int, err error) {
 	for name, v := range l.Common {
 		common += len(name) + quotes + len(v)
 	}
+	if l.Lists != nil {
+		text, _ := json.Marshal(l.Lists) // it has only numbers, strings and addresses
+		common += len(text)
+	}
 	for node, v := range l.Parts {
 		each += 2*(len(node)+quotes) + len(v) // the view names it, too
 	}
 	return common, each / len(l.Parts), nil
 }
 
-func loadOf(asks []nodeapi.Ask) (l Load, err error) {
+func (k *Packer) loadOf(asks []nodeapi.Ask) (l Load, err error) {
 	l.Parts = map[job.NodeID]json.RawMessage{}
 	parts := map[job.NodeID][]Part{}
+	first, shared := swapLists(asks[0].Body, lists{})
+	if !reflect.DeepEqual(shared, lists{}) {
+		_, spec := first.(podapi.PodSpec)
+		l.Lists = k.rangesOf(shared, spec)
+	}
 	var p Part
 	for i, a := range asks {
 		// Bodies that share their large fields are compared in no time; encoding each would
 		// grow with the square of the job.
 		if i == 0 || !reflect.DeepEqual(a.Body, asks[i-1].Body) {
-			if p, err = l.partOf(a.Body, asks[0].Body); err != nil {
+			body, own := swapLists(a.Body, lists{})
+			listed := l.Lists != nil && reflect.DeepEqual(own, shared)
+			if !listed {
+				body = a.Body
+			}
+			if p, err = l.partOf(body, first); err != nil {
 				return l, err
 			}
+			p.Lists = listed
 		}
 		p.Ref, p.Pod, p.Kind = a.Ref, a.Pod, a.Kind
 		parts[a.Node] = append(parts[a.Node], p)
@@ -166,6 +187,12 @@ func Unpack(payload json.RawMessage, node job.NodeID) ([]Part, error) {
 		if err := parts[i].complete(l.Common); err != nil {
 			return nil, err
 		}
+		if p := &parts[i]; p.Lists && l.Lists != nil {
+			if p.Body, err = l.Lists.fill(p.Body); err != nil {
+				return nil, fmt.Errorf("message of the tree: %w", err)
+			}
+			p.Lists = false
+		}
 	}
 	return parts, nil
 }
@@ -198,7 +225,7 @@ func (p *Part) complete(common map[string]json.RawMessage) error {
 // keeps its shape, with the receiver as its root.
 func (l *Load) Narrow(m tree.Message) (tree.Message, error) {
 	all, root := m.View.Nodes, max(slices.Index(m.View.Nodes, m.Root), 0)
-	share := Load{Common: l.Common, Parts: make(map[job.NodeID]json.RawMessage, m.Hi-m.Lo)}
+	share := Load{Common: l.Common, Lists: l.Lists, Parts: make(map[job.NodeID]json.RawMessage, m.Hi-m.Lo)}
 	nodes := make([]job.NodeID, m.Hi-m.Lo)
 	for i := range nodes {
 		nodes[i] = all[(root+m.Lo+i)%len(all)]

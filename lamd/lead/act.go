@@ -69,8 +69,23 @@ func (a *actor) callAll(ctx context.Context, batch []conduct.Action) []conduct.D
 	return out
 }
 
+// listsMany reports whether an action has the address book of a large job. It then goes through the tree even
+// alone, which shortens the book: in a restart each pod is asked as soon as it is ready.
+func (a *actor) listsMany(act conduct.Action) bool {
+	switch act := act.(type) {
+	case conduct.StartPod:
+		return a.relay != nil && len(act.Spec.Book) > a.relay.Width()
+	case conduct.Call:
+		return a.relay != nil && len(act.Request.Book) > a.relay.Width()
+	}
+	return false
+}
+
 // do carries out an action that is answered by a Done, and returns that.
 func (a *actor) do(ctx context.Context, act conduct.Action) conduct.Done {
+	if a.listsMany(act) {
+		return a.callAll(ctx, []conduct.Action{act})[0]
+	}
 	switch act := act.(type) {
 	case conduct.Propose:
 		return a.timed(ctx, act.Ref, act.Timeout, func(ctx context.Context) error { return a.propose(ctx, act.Command) })

@@ -261,3 +261,20 @@ func TestARecordIsEncodedOnce(t *testing.T) {
 		t.Error("the same record was encoded twice")
 	}
 }
+
+// TestLongBooksGoThroughTheTree, which shortens them, even if only one pod is asked.
+func TestLongBooksGoThroughTheTree(t *testing.T) {
+	asked, book := 0, make([]job.PodAddress, 100)
+	a := &actor{relay: wideRelay{t, func(job.NodeID, nodeapi.Ask) (any, error) {
+		asked++
+		return podapi.PhaseReply{}, nil
+	}}}
+	for i, act := range []conduct.Action{
+		conduct.StartPod{Ref: 1, Node: "n01", Timeout: time.Minute, Spec: podapi.PodSpec{Book: book}},
+		conduct.Call{Ref: 1, Node: "n01", Timeout: time.Minute, Request: podapi.PhaseRequest{Op: podapi.OpRestore, Book: book}},
+	} {
+		if d := a.do(t.Context(), act); d.Ref != 1 || d.Failure != nil || asked != i+1 {
+			t.Errorf("%T: %+v, after %d messages of the tree", act, d, asked)
+		}
+	}
+}

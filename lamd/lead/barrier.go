@@ -2,11 +2,13 @@ package lead
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
+	"maps"
+	"sync"
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler/conduct"
@@ -15,38 +17,53 @@ import (
 // meeting is the outcome of a PMI barrier.
 type meeting struct {
 	conduct.BarrierAnswer
-	name string                // of the nodeapi.Exchange with its data
-	sent map[job.PodIndex]bool // pods whose nodes have that
+	exchange *exchange // nil: the data are in each answer
 }
 
-// spreads reports whether the data of a barrier are worth the tree. Sent to each pod by the leader, they would
-// grow with the square of the job.
-func (a *actor) spreads(b conduct.BarrierAnswer) bool {
-	return a != nil && a.relay != nil && len(b.Tickets) > a.relay.Width() && len(b.Reply.Puts) > 0
+// exchange is the data of a barrier on their way through the tree. Sent to each pod by the leader, they would grow
+// with the square of the job. That includes pods that ask again meanwhile, or later.
+type exchange struct {
+	job  job.ID
+	name string        // as in nodeapi.Exchange
+	done chan struct{} // closed when sent is complete
+	sent sync.Map      // of the pods whose nodes have the data, and have not been told to use them
+}
+
+// meetingOf returns the outcome for an answer. With fresh, the caller has to spread it.
+func (t *term) meetingOf(b conduct.BarrierAnswer) (m meeting, fresh bool) {
+	m = meeting{b, t.exchanges[b.Round]}
+	if a := t.actor; m.exchange != nil || a == nil || a.relay == nil || b.Answered <= a.relay.Width() || len(b.Reply.Puts) == 0 {
+		return m, false
+	}
+	jobs := t.actor.state().Jobs
+	maps.DeleteFunc(t.exchanges, func(_ conduct.Ticket, x *exchange) bool { return jobs[x.job] == nil || jobs[x.job].State.Final() })
+	m.exchange = &exchange{job: b.Job, name: fmt.Sprint(t.number, ".", b.Round), done: make(chan struct{})}
+	t.exchanges[b.Round] = m.exchange
+	return m, true
 }
 
 // spread sends the data of a barrier to the nodes of the job. Those that it misses get them with their answer.
-func (a *actor) spread(ctx context.Context, term uint64, b conduct.BarrierAnswer) meeting {
-	m := meeting{BarrierAnswer: b, name: fmt.Sprint(term, ".", b.Tickets[0]), sent: map[job.PodIndex]bool{}}
-	puts, err := json.Marshal(b.Reply.Puts)
-	j := a.state().Jobs[b.Job]
+func (a *actor) spread(ctx context.Context, m meeting) {
+	defer close(m.exchange.done)
+	x, err := nodeapi.NewExchange(m.exchange.name, m.Reply)
+	j := a.state().Jobs[m.Job]
 	if err != nil || j == nil {
-		return m
+		return
 	}
 	var asks []nodeapi.Ask
 	for _, p := range j.Pods {
 		if p.Node != "" {
-			id := job.PodID{Job: b.Job, Pod: p.Index}
-			asks = append(asks, newAsk(conduct.Ref(p.Index), p.Node, id, nodeapi.ShortMax, nodeapi.Met, nodeapi.Exchange{Name: m.name, Puts: puts}, ""))
+			asks = append(asks, newAsk(conduct.Ref(p.Index), p.Node, job.PodID{Job: m.Job, Pod: p.Index}, x.Timeout(), nodeapi.Met, x, ""))
 		}
 	}
 	if len(asks) == 0 {
-		return m
+		return
 	}
 	for i, d := range a.relay.Call(ctx, asks) {
-		m.sent[asks[i].Pod.Pod] = d.Failure == nil
+		if d.Failure == nil {
+			m.exchange.sent.Store(asks[i].Pod.Pod, true)
+		}
 	}
-	return m
 }
 
 // meet answers the arrivals at a barrier.
@@ -66,16 +83,22 @@ func (t *term) barrier(ctx context.Context, f podapi.Barrier) (out nodeapi.Barri
 	if !ok {
 		return out, fmt.Errorf("answer of type %T to a barrier", a)
 	}
-	return m.answer(f.Pod)
+	return m.answer(ctx, f.Pod)
 }
 
 // answer returns what the node of a pod is told.
-func (m meeting) answer(p job.PodIndex) (out nodeapi.BarrierAnswer, err error) {
+func (m meeting) answer(ctx context.Context, p job.PodIndex) (out nodeapi.BarrierAnswer, err error) {
 	if m.Stale {
 		return out, apierror.New(apierror.Stale, "barrier of an older incarnation")
 	}
-	if out.BarrierReply = m.Reply; m.sent[p] {
-		out.Puts, out.Sent = nil, m.name
+	if out.BarrierReply = m.Reply; m.exchange == nil {
+		return out, nil
+	}
+	if !wait.For(ctx, m.exchange.done) {
+		return nodeapi.BarrierAnswer{}, ctx.Err()
+	}
+	if _, sent := m.exchange.sent.LoadAndDelete(p); sent { // the node hands them out once
+		out.Puts, out.Sent = nil, m.exchange.name
 	}
 	return out, nil
 }

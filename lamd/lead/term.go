@@ -29,6 +29,8 @@ type term struct {
 	contacts *contacts
 	clock    wakeClock
 
+	exchanges map[conduct.Ticket]*exchange // by conduct.BarrierAnswer.Round; only for the goroutine of the core
+
 	wake chan struct{} // capacity 1: the queue is not empty
 	over chan struct{} // closed when the queue is not served any more
 
@@ -41,7 +43,7 @@ type term struct {
 
 func newTerm(number uint64, a *actor, drop func(conduct.Drop), log zerolog.Logger) *term {
 	return &term{
-		number: number, actor: a, drop: drop, log: log, contacts: newContacts(number),
+		number: number, actor: a, drop: drop, log: log, contacts: newContacts(number), exchanges: map[conduct.Ticket]*exchange{},
 		wake: make(chan struct{}, 1), over: make(chan struct{}), tickets: map[conduct.Ticket]chan<- any{},
 	}
 }
@@ -159,11 +161,11 @@ func (t *term) carryOut(ctx context.Context, jobs *sync.WaitGroup, acts []conduc
 		case conduct.Answer:
 			t.settle(act.Ticket, act)
 		case conduct.BarrierAnswer:
-			if t.actor.spreads(act) {
-				jobs.Go(func() { t.meet(t.actor.spread(ctx, t.number, act)) })
-			} else {
-				t.meet(meeting{BarrierAnswer: act})
+			m, fresh := t.meetingOf(act)
+			if fresh {
+				jobs.Go(func() { t.actor.spread(ctx, m) })
 			}
+			t.meet(m)
 		case conduct.Drop:
 			jobs.Go(func() { t.drop(act) })
 		case conduct.Prefetch:

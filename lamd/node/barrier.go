@@ -47,10 +47,8 @@ func (n *Node) RelayBarrier(w http.ResponseWriter, r *http.Request) {
 	if p, ok := n.pods.get(job.PodID{Job: f.Job, Pod: f.Pod}); ok {
 		if x := p.exchange.Load(); x != nil && x.Name == out.Sent {
 			p.exchange.CompareAndSwap(x, nil)
-			nodeapi.WriteJSON(w, struct {
-				podapi.BarrierReply
-				Puts json.RawMessage `json:"puts"`
-			}{out.BarrierReply, x.Puts})
+			w.Header().Set("Content-Type", "application/json")
+			_ = x.WriteReply(w) // the supervisor asks again
 			return
 		}
 	}

@@ -88,7 +88,11 @@ func TestBarrierWithDataSentBefore(t *testing.T) {
 	lead := &nodeapi.Leader{Who: lamdtest.Leading("n1").Who, Peers: lamdtest.Peers(t, lamdtest.Nodes{"n1": mux})}
 	n := &Node{cfg: Config{Leader: lead}, pods: m, agent: &agent{node: "n1", pods: m, log: zerolog.Nop()}}
 	for name, want := range map[string]int{"1.1": http.StatusServiceUnavailable, "2.1": http.StatusOK} {
-		if err := n.Met(id, nodeapi.Exchange{Name: name, Puts: []byte(`{"k":"v"}`)}); err != nil {
+		x, err := nodeapi.NewExchange(name, podapi.BarrierReply{Seq: 3, Puts: map[string]string{"k": "v"}})
+		if err == nil {
+			err = n.Met(id, x)
+		}
+		if err != nil {
 			t.Fatal(err)
 		}
 		r := httptest.NewRequest(http.MethodPost, podapi.PathBarrier, bytes.NewReader(lamdtest.JSON(t, podapi.Barrier{Header: podapi.Header{Job: 7}, Seq: 3})))

@@ -1,7 +1,6 @@
 package nodeapi
 
 import (
-	"encoding/json"
 	"slices"
 
 	"github.com/lampause/lampause/image"
@@ -114,13 +113,6 @@ type PodReport struct {
 	Built job.Incarnation `json:"built"`          // incarnation in which the pod was built
 	Gone  bool            `json:"gone,omitempty"` // no process of the pod is left
 	Event *podapi.Event   `json:"event,omitempty"`
-}
-
-// Exchange is what the pods of a job have put at a PMI barrier. It grows with the job, so in a large one it
-// reaches the nodes through the tree, before the leader answers their arrivals.
-type Exchange struct {
-	Name string          `json:"name"` // unique in the cluster
-	Puts json.RawMessage `json:"puts"` // podapi.BarrierReply.Puts
 }
 
 // BarrierAnswer is the leader's answer to an arrival at a PMI barrier.

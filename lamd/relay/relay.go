@@ -36,7 +36,7 @@ const asksKind = "ops"
 type Perform func(ctx context.Context, kind nodeapi.Kind, id job.PodID, body json.RawMessage) (reply any, err error)
 
 // Relay is a node of such trees. It is safe for concurrent use and keeps no state
-// but the number of the last message.
+// but the number and the lists of the last message.
 type Relay struct {
 	self    job.NodeID
 	arity   int // more nodes than that are worth a tree; 0 = tree.Arity
@@ -44,6 +44,7 @@ type Relay struct {
 	link    link
 	log     zerolog.Logger
 	last    atomic.Uint64
+	packer  treeload.Packer
 }
 
 // link takes a message to another node, where Relay.pass works on it, and returns
@@ -150,7 +151,7 @@ func (r *Relay) broadcast(ctx context.Context, asks []nodeapi.Ask) (tree.Reply, 
 	}
 	slices.Sort(nodes[1:])
 	nodes = slices.Compact(nodes)
-	payload, err := treeload.Pack(asks)
+	payload, err := r.packer.Pack(asks)
 	if err != nil {
 		return tree.Reply{}, err
 	}

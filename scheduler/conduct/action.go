@@ -169,6 +169,9 @@ type BarrierAnswer struct {
 	Tickets []Ticket
 	Reply   podapi.BarrierReply
 	Stale   bool
+
+	Round    Ticket // the first that got these puts; they must not be changed
+	Answered int    // how many tickets have got them, with these
 }
 
 func (Propose) action()       {}

@@ -17,7 +17,7 @@ func (c *conductor) tellBook() func(job.PodIndex, *podapi.PhaseRequest) {
 		if q.Lost = lost; r.books[p] == sum {
 			q.Moved = moved
 		} else {
-			q.Book, q.Placement = c.book, c.layout
+			q.Book = c.book
 		}
 	}
 }

@@ -24,11 +24,16 @@ type barrier struct {
 	puts    map[job.PodIndex]map[string]string
 	tickets []Ticket
 	early   bool // complete although pods are missing
+
+	answer BarrierAnswer // the last one, if no pod has arrived since
 }
 
 // pullEvery is how often the leader asks pods that are missing at a barrier where
 // others wait.
 const pullEvery = time.Second
+
+// pullPods is how many pods can send their barriers in that time.
+const pullPods = 100
 
 // keepBarriers bounds how many barriers are remembered.
 const keepBarriers = 32
@@ -63,15 +68,15 @@ func (b *broker) arrive(f podapi.Barrier, t Ticket) {
 	if fe == nil {
 		fe = &barrier{puts: map[job.PodIndex]map[string]string{}}
 		b.seqs[f.Seq] = fe
-		if keys := sortedKeys(b.seqs); len(keys) > keepBarriers && len(b.seqs[keys[0]].tickets) == 0 {
-			delete(b.seqs, keys[0])
-		}
+		defer b.forgetOldest()
 	}
-	if !f.Ask {
-		fe.puts[f.Pod] = f.Puts
+	if had, ok := fe.puts[f.Pod]; !f.Ask && (!ok || !maps.Equal(had, f.Puts)) {
+		fe.puts[f.Pod], fe.answer = f.Puts, BarrierAnswer{}
 	}
 	fe.early = fe.early || f.Early
-	if t != 0 {
+	if t != 0 && f.Again {
+		b.c.l.emit(BarrierAnswer{Job: b.c.id, Tickets: []Ticket{t}, Reply: podapi.BarrierReply{Seq: f.Seq}})
+	} else if t != 0 {
 		fe.tickets = append(fe.tickets, t)
 	}
 	if len(fe.puts) < len(b.c.j.Pods) && !fe.early {
@@ -85,14 +90,21 @@ func (b *broker) arrive(f podapi.Barrier, t Ticket) {
 	if len(fe.tickets) == 0 {
 		return
 	}
-	union := map[string]string{}
-	for _, puts := range fe.puts {
-		for k, v := range puts {
-			union[k] = v
+	a := &fe.answer
+	if a.Answered == 0 {
+		*a = BarrierAnswer{Job: b.c.id, Round: fe.tickets[0], Reply: podapi.BarrierReply{Seq: f.Seq, Puts: map[string]string{}}}
+		for _, puts := range fe.puts {
+			maps.Copy(a.Reply.Puts, puts)
 		}
 	}
-	b.c.l.emit(BarrierAnswer{Job: b.c.id, Tickets: fe.tickets, Reply: podapi.BarrierReply{Seq: f.Seq, Puts: union}})
-	fe.tickets = nil
+	a.Tickets, a.Answered, fe.tickets = fe.tickets, a.Answered+len(fe.tickets), nil
+	b.c.l.emit(*a)
+}
+
+func (b *broker) forgetOldest() {
+	if keys := sortedKeys(b.seqs); len(keys) > keepBarriers && len(b.seqs[keys[0]].tickets) == 0 {
+		delete(b.seqs, keys[0])
+	}
 }
 
 func (b *broker) next(d *deadline) {
@@ -133,7 +145,8 @@ func (b *broker) pull(p job.PodIndex) {
 	c := b.c
 	b.pulling[p] = true
 	node := c.j.Pods[p].Node
-	c.l.request(c.scope, pullEvery, pullEvery, func(ref Ref, timeout time.Duration) Action {
+	limit := pullEvery * time.Duration(1+len(c.j.Pods)/pullPods)
+	c.l.request(c.scope, limit, limit, func(ref Ref, timeout time.Duration) Action {
 		return PullBarriers{Ref: ref, Job: c.id, Pod: p, Node: node, Timeout: timeout}
 	}, func(d Done) {
 		b.pulling[p] = false

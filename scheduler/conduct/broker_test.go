@@ -112,6 +112,26 @@ func TestBarrierIsCompleteWithAllPods(t *testing.T) {
 	}
 }
 
+// TestRepeatedBarriers: a pod that has completed one gets no data. Others get the same, under the same name.
+func TestRepeatedBarriers(t *testing.T) {
+	b := newBrokered(t, false)
+	got := b.arrive(5, podapi.Barrier{Pod: 0, Seq: 1, Again: true})
+	if b.want("at once", got, 1, 5); got[0].Reply.Puts != nil {
+		t.Errorf("puts %v", got[0].Reply.Puts)
+	}
+	for i := range 2 {
+		got = b.arrive(Ticket(6+i), podapi.Barrier{Pod: 1, Seq: 1})
+		if b.want("it was an arrival", got, 1, Ticket(6+i)); len(got[0].Reply.Puts) != 2 || got[0].Round != 6 || got[0].Answered != 1+i {
+			t.Errorf("answered %+v", got)
+		}
+	}
+	for seq := range 2 * keepBarriers {
+		b.arrive(0, podapi.Barrier{Pod: 0, Seq: 2 + seq})
+	}
+	b.want("a forgotten one", b.arrive(8, podapi.Barrier{Pod: 0, Seq: 1}), 1)
+	b.want("is gathered anew", b.arrive(0, podapi.Barrier{Pod: 1, Seq: 1}), 1, 8)
+}
+
 func TestEarlyBarriers(t *testing.T) {
 	b := newBrokered(t, false)
 	b.want("early", b.arrive(5, podapi.Barrier{Pod: 0, Seq: 1, Early: true}), 1, 5)

@@ -303,7 +303,7 @@ func (c *conductor) build(p job.PodIndex, ready func()) {
 func (c *conductor) restore(p job.PodIndex) {
 	r, begun := c.rec, c.l.now
 	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) {
-		q.Book, q.Placement, q.Lost, q.OnConflict = c.book, c.layout, r.r.LostPods(), r.r.OnConflict
+		q.Book, q.Lost, q.OnConflict = c.book, r.r.LostPods(), r.r.OnConflict
 		q.LocksFreed = c.locked
 	}
 	c.call(c.returnPhase(podapi.OpRestore, fill), p, func(d Done) {

@@ -243,11 +243,11 @@ func TestWhatPodsAreTold(t *testing.T) {
 		t.Errorf("stop: %+v", q)
 	}
 	s.answer(Done{}, "stop 0")
-	if q := told("rollback 0"); !slices.Equal(q.Lost, []job.PodIndex{1}) || len(q.Book) != 2 || len(q.Placement) != 2 || q.Epoch != 1 {
+	if q := told("rollback 0"); !slices.Equal(q.Lost, []job.PodIndex{1}) || len(q.Book) != 2 || q.Epoch != 1 {
 		t.Errorf("rollback: %+v", q)
 	}
 	s.answer(Done{}, "kill 1", "start 1", "load 1", "copy 1")
-	if q := told("restore 1"); !slices.Equal(q.Lost, []job.PodIndex{1}) || len(q.Book) != 2 || len(q.Placement) != 2 || q.Epoch != 1 {
+	if q := told("restore 1"); !slices.Equal(q.Lost, []job.PodIndex{1}) || len(q.Book) != 2 || q.Epoch != 1 {
 		t.Errorf("restore: %+v", q)
 	}
 }
@@ -259,7 +259,7 @@ func TestSurvivorsGetWhatHasMoved(t *testing.T) {
 	s.lose()
 	s.answer(Done{Reply: &podapi.PhaseReply{BookSum: podapi.BookSum(old, []job.PodIndex{1})}}, "stop 0")
 	q := s.find("rollback 0").(Call).Request //nolint:errcheck,forcetypeassert // by its name
-	if len(q.Book)+len(q.Placement) != 0 || len(q.Moved) != 1 || !slices.Equal(q.NewBook(old), s.st.Book(s.job())) {
+	if len(q.Book) != 0 || len(q.Moved) != 1 || !slices.Equal(q.NewBook(old), s.st.Book(s.job())) {
 		t.Errorf("rollback: %+v", q)
 	}
 }

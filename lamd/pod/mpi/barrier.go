@@ -20,7 +20,7 @@ import (
 const barrierPoll = 10 * time.Second
 
 // maxBarrierReply bounds an answer, in bytes.
-const maxBarrierReply = 64 << 20
+const maxBarrierReply = 1 << 30
 
 // others are the other pods of the job, reached through the node's lamd.
 type others struct {
@@ -31,7 +31,7 @@ type others struct {
 
 // message converts a barrier to its podapi form.
 func (f *others) message(x pmi.Barrier) podapi.Barrier {
-	return podapi.Barrier{Header: f.header(), Pod: f.pod, Seq: x.Seq, Puts: x.Puts, Early: x.Early, Ask: x.Ask}
+	return podapi.Barrier{Header: f.header(), Pod: f.pod, Seq: x.Seq, Puts: x.Puts, Early: x.Early, Ask: x.Ask, Again: x.Again}
 }
 
 // Meet implements pmi.Others by a long poll.

@@ -62,7 +62,7 @@ func New(cfg Config) (*Library, error) {
 	var err error
 	l.Server, err = pmi.New(pmi.Config{
 		KVSName: "lam_" + p.Job.String(), Mapping: pmi.Mapping(p.Layout), Size: p.Spec.Ranks, Local: p.Placement.Ranks, AppNum: apps,
-		Others: l.others, Prober: prober{cfg.Running, cfg.Unread}, Events: listener{l}, Log: cfg.Log.With().Str("component", "pmi").Logger(),
+		Others: l.others, Recall: true, Prober: prober{cfg.Running, cfg.Unread}, Events: listener{l}, Log: cfg.Log.With().Str("component", "pmi").Logger(),
 	})
 	return l, err
 }

@@ -51,6 +51,7 @@ are the cost of coordination alone.
 Columns:
   HOPS      from the leader to the farthest node
   LAUNCH    from the submission until all pods run
+  EXCHANGE  from then until all pods have the ranks' addresses, as in MPI_Init
   BARRIER   an empty call to all pods
   STALL     ranks are frozen for a checkpoint
   COMMIT    from the request until the checkpoint is in the log
@@ -58,7 +59,6 @@ Columns:
   DETECT    from a loss until it is in the log, without gossip
   RECOVERY  from then until all ranks run, without the wait for fencing
   LEASE     the slowest renewal; 500 ms are allowed
-  LEADER    its messages and bytes, without leases
   TOO LATE  requests that timed out`
 
 func newBenchScale(a *App) *cobra.Command {
@@ -84,6 +84,8 @@ func newBenchScale(a *App) *cobra.Command {
 	f.Float64Var(&b.hosts.LatencyUS, "latency-us", 25, "assumed time of a message between hosts, one way, in microseconds")
 	f.Float64Var(&b.hosts.Gbits, "gbits", 10, "assumed speed of a host's link, in Gbit/s")
 	f.IntVar(&b.hosts.Cores, "cores", 4, "assumed cores of a host that lampause can use")
+	f.IntVar(&b.hosts.Ranks, "ranks", 128, "assumed ranks on each node, as far as a job may have them")
+	f.IntVar(&b.hosts.PutBytes, "address-bytes", 400, "assumed size of the address that a rank publishes through PMI; 0 for none")
 	f.Uint64Var(&b.seed, "seed", 1, "chooses which node is lost, and when")
 	return cmd
 }
@@ -94,6 +96,8 @@ func (b *benchScale) run(ctx context.Context) (err error) {
 		return usage("--nodes and --local: numbers from 2 to %d", maxSimulated)
 	case b.rounds < 1 || b.hosts.Cores < 1 || !(b.hosts.Gbits > 0) || !(b.hosts.LatencyUS >= 0):
 		return usage("--rounds, --cores and --gbits have to be more than 0, --latency-us 0 or more")
+	case b.hosts.Ranks < 1 || b.hosts.Ranks > 1024 || b.hosts.PutBytes < 0 || b.hosts.PutBytes > 1024:
+		return usage("--ranks: a number from 1 to 1024; --address-bytes: from 0 to 1024")
 	}
 	r := scaleReport{Simulation: true, Seed: b.seed}
 	if r.Measured, err = b.measure(ctx); err != nil {
@@ -146,10 +150,11 @@ func (b *benchScale) measure(ctx context.Context) (scale.Measured, error) {
 
 // print shows what is simulated, how well the model fits, and what is real, each under its title.
 func (b *benchScale) print(r scaleReport) error {
-	var simulated, fit, cores [][]string
+	var simulated, traffic, fit, cores [][]string
 	for _, s := range r.Simulated {
 		simulated = append(simulated, simulatedRow(s))
 		if s.MS != nil {
+			traffic = append(traffic, trafficRow(s))
 			cores = append(cores, []string{strconv.Itoa(s.Nodes), tenths(s.Cores.CheckpointMS), tenths(s.Cores.RecoveryMS), tenths(s.Cores.SecondMS)})
 		}
 	}
@@ -166,10 +171,11 @@ func (b *benchScale) print(r scaleReport) error {
 		rows          [][]string
 	}{
 		{
-			fmt.Sprintf("SIMULATION, times in ms. Assumed: %g us one way, %g Gbit/s, %d cores on each host.\nMeasured: %.0f us for a message and %.1f ns for a byte at each end, %s of image for each node.",
-				m.LatencyUS, m.Gbits, m.Cores, m.MessageUS, m.ByteNS, job.SizeText(int64(m.ImageBytes))),
-			"NODES,HOPS,LAUNCH,BARRIER,STALL,COMMIT,SEALED,DETECT,RECOVERY,LEASE,LEADER: CHECKPOINT,RECOVERY,TOO LATE", simulated,
+			fmt.Sprintf("SIMULATION, times in ms. Assumed: %g us one way, %g Gbit/s, %d cores and up to %d ranks on each host.\nMeasured: %.0f us for a message and %.1f ns for a byte at each end, %s of image for each node.",
+				m.LatencyUS, m.Gbits, m.Cores, m.Ranks, m.MessageUS, m.ByteNS, job.SizeText(int64(m.ImageBytes))),
+			"NODES,HOPS,LAUNCH,EXCHANGE,BARRIER,STALL,COMMIT,SEALED,DETECT,RECOVERY,LEASE,TOO LATE", simulated,
 		},
+		{"\nSimulated messages and bytes of the leader / bytes between all nodes, without leases.", "NODES,RANKS,LAUNCH,EXCHANGE,CHECKPOINT,RECOVERY", traffic},
 		{fmt.Sprintf("\nThe fit: measured / simulated, in ms, with all nodes on %d cores.", r.Measured.Cores), "NODES,BARRIER,STALL,COMMIT,DETECT,RECOVERY", fit},
 		{"\nMeasured on this machine: processor time of the leader's real code, in ms. It comes on top.", "NODES,CHECKPOINT,RECOVERY,EVERY SECOND", cores},
 	} {
@@ -183,15 +189,20 @@ func (b *benchScale) print(r scaleReport) error {
 func simulatedRow(s scale.Result) []string {
 	row := []string{strconv.Itoa(s.Nodes), strconv.Itoa(max(s.Depth, 1))}
 	if s.MS == nil {
-		return append(row, "", "", "", "", "", "", "", "", "", "", strings.Join(append(s.Late, "stuck"), ","))
+		return append(row, "", "", "", "", "", "", "", "", "", strings.Join(append(s.Late, "stuck"), ","))
 	}
-	for _, name := range []string{scale.Launch, scale.Barrier, scale.Stall, scale.Commit, scale.Sealed, scale.Detect, scale.Recovery, scale.Lease} {
+	for _, name := range []string{scale.Launch, scale.Exchange, scale.Barrier, scale.Stall, scale.Commit, scale.Sealed, scale.Detect, scale.Recovery, scale.Lease} {
 		row = append(row, tenths(s.MS[name]))
 	}
-	for _, t := range []scale.Traffic{s.Checkpoint, s.Recovery} {
-		row = append(row, fmt.Sprintf("%d msgs, %s", t.Messages, job.SizeText(int64(t.Bytes))))
-	}
 	return append(row, strings.Join(s.Late, ","))
+}
+
+func trafficRow(s scale.Result) []string {
+	row := []string{strconv.Itoa(s.Nodes), strconv.Itoa(s.Ranks)}
+	for _, t := range []scale.Traffic{s.Launch, s.Exchange, s.Checkpoint, s.Recovery} {
+		row = append(row, fmt.Sprintf("%d msgs, %s / %s", t.Messages, job.SizeText(int64(t.Bytes)), job.SizeText(int64(t.AllBytes))))
+	}
+	return row
 }
 
 func tenths(v float64) string { return strconv.FormatFloat(v, 'f', 1, 64) }
