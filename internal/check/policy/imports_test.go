@@ -81,7 +81,7 @@ func layers() []struct {
 		{"migrate", []string{"internal/filever", "internal/state", "internal/xsave", "process", "job", "image", "internal/proc", "internal/stream", "internal/kernel"}, "a sibling"},
 		{"internal/cpus", []string{"job", "internal/usertext"}, "a leaf"},
 		{"internal/host/limits", []string{"job"}, "a leaf"},
-		{"internal/treeload", []string{"job", "lamd/nodeapi", "membership/tree"}, "a wire format, for the daemon and its simulation"},
+		{"internal/treeload", []string{"internal/podapi", "job", "lamd/nodeapi", "membership/tree"}, "a wire format, for the daemon and its simulation"},
 		{"internal/remote", []string{"internal/kernel/procfs", "internal/usertext"}, "ssh between the hosts of a job"},
 		{"internal/xsave", nil, "a leaf"},
 		{"internal/wait", nil, "a leaf"},

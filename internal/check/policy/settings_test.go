@@ -15,6 +15,7 @@ import (
 // reason to have none, and docs/cli.md lists all keys.
 func TestVariablesAreSettings(t *testing.T) {
 	ex := except(map[string]string{
+		"LAM_AGENT_TICKET":   "set for the agents of a boot",
 		"LAM_BATCH_JOB":      "names one job",
 		"LAM_PBS_AFTER":      "set for a successor job",
 		"LAM_PBS_CHAIN":      "set for a successor job",
