@@ -18,7 +18,7 @@ func writeCrowd(t *testing.T, d *JobDir, e job.Epoch, n int) job.Written {
 	if e > 1 {
 		base, err := d.Open(e-1, 0)
 		formattest.Must(t, err)
-		defer base.Close()
+		defer func() { _ = base.Close() }()
 		formattest.Must(t, w.Base(base))
 	}
 	m := &Manifest{}

@@ -69,7 +69,7 @@ func (b *boot) callAll(ctx context.Context, addrs []netip.Addr) error {
 		missing[h.entry.Host] = h
 	}
 	for len(missing) > 0 {
-		why := ""
+		var why string
 		select {
 		case s := <-d.guests:
 			if h := missing[s.host]; h != nil {

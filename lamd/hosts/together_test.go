@@ -11,9 +11,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/hostfile"
 )
@@ -51,7 +51,7 @@ wait; echo ended >>"$LOG"`)
 		t.Fatal(err)
 	}
 	defer out.Close()
-	out.SetDeadline(time.Now().Add(time.Minute))
+	_ = out.SetDeadline(time.Now().Add(time.Minute))
 	if said, err := io.ReadAll(out); err != nil || len(said) > 0 {
 		t.Errorf("the agents' output does not end: %q, %v", said, err)
 	}
@@ -73,7 +73,7 @@ func TestMissingAgentsAreNamed(t *testing.T) {
 }
 
 func TestBootWaitsWhileHostsAdvance(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		b := newBoot(Options{Hosts: make([]hostfile.Entry, 10*callsAtOnce)})
 		ctx, cancel := b.whileAdvancing(context.Background(), time.Minute)
 		defer cancel()

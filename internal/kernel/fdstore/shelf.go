@@ -1,6 +1,7 @@
 package fdstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -69,8 +70,8 @@ func (sh *shelf) there(fn func() error) (err error) {
 		return os.ErrClosed
 	}
 	sh.calls <- func() { err = fn() }
-	<-sh.done
-	return err
+	ended := <-sh.done
+	return cmp.Or(err, ended)
 }
 
 // put duplicates descriptors of ours into the shelf, and returns their numbers there.

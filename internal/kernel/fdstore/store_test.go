@@ -97,7 +97,7 @@ func TestShelfKeepsNothingOpen(t *testing.T) {
 
 func TestFileOfProcess(t *testing.T) {
 	s := New(nil)
-	defer s.Close()
+	defer func() { _ = s.Close() }()
 	var ends [2]int
 	must(t, unix.Pipe2(ends[:], unix.O_CLOEXEC))
 	files := []*File{s.At(os.Getpid(), ends[0]), s.At(os.Getpid(), ends[1])}

@@ -47,11 +47,11 @@ var here = sync.OnceValue(func() machine {
 	return m
 })
 
-func (m machine) hasSeveral() bool { return len(m.cpus) > 1 }
+func (h machine) hasSeveral() bool { return len(h.cpus) > 1 }
 
 // nodesOf returns the nodes that have one of the processors, ascending.
-func (m machine) nodesOf(set cpus.Set) (nodes []int) {
-	for node, own := range m.cpus {
+func (h machine) nodesOf(set cpus.Set) (nodes []int) {
+	for node, own := range h.cpus {
 		if len(common(own, set)) > 0 {
 			nodes = append(nodes, node)
 		}

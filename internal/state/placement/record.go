@@ -55,18 +55,18 @@ func statusField(pid int, name string) string {
 	return strings.TrimSpace(value)
 }
 
-func (m machine) threadNodes(f *proc.Frozen, im *image.Process) []image.ThreadNodes {
+func (h machine) threadNodes(f *proc.Frozen, im *image.Process) []image.ThreadNodes {
 	list := make([]image.ThreadNodes, len(im.Threads))
 	for i := range list {
 		t := &list[i]
-		if t.Allowed = m.nodesOf(members(im.Threads[i].Affinity)); len(t.Allowed) > 0 {
+		if t.Allowed = h.nodesOf(members(im.Threads[i].Affinity)); len(t.Allowed) > 0 {
 			t.Last = t.Allowed[0]
 		}
 		if len(t.Allowed) < 2 || i >= len(f.Threads) {
 			continue
 		}
 		if st, err := procfs.ReadThreadStat(f.Threads[i].TID); err == nil {
-			t.Last = append(m.nodesOf(cpus.Set{st.CPU}), t.Last)[0]
+			t.Last = append(h.nodesOf(cpus.Set{st.CPU}), t.Last)[0]
 		}
 	}
 	return list

@@ -17,7 +17,7 @@ func TestDatagramServerIsGone(t *testing.T) {
 	want := &image.UnixEnd{Type: unix.SOCK_DGRAM}
 	want.Remote = []byte(t.TempDir() + "/log")
 	store := fdstore.New(sys)
-	defer store.Close()
+	defer func() { _ = store.Close() }()
 	x := NewUnix(sys, store, "", []image.Description{{Unix: want}}, nil)
 	if err := errors.Join(x.Make(), x.Close()); err != nil {
 		t.Fatal(err)
