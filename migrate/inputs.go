@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
 )
@@ -171,7 +172,7 @@ func (b *builder) checkInputs(ctx context.Context) error {
 	case len(p.conflicts) > 0:
 		return &job.ConflictError{Conflicts: p.conflicts}
 	case p.differs:
-		b.m, b.copies = p.m, p.copies
+		b.m, b.copies, b.expected = p.m, p.copies, placement.Expect(p.m)
 	}
 	for _, n := range p.notes {
 		b.note(n)
