@@ -207,7 +207,7 @@ func (p *Pod) reconnect(ctx context.Context, snap *keptEpoch, generation uint64)
 	fresh := map[uint64]*fdstore.File{}
 	for i, now := range p.back.Record().Ends {
 		if was := rec.Ends[i].TCP.Cookie; was != now.TCP.Cookie {
-			fresh[was] = p.back.Socket(was)
+			fresh[was] = p.back.File(was)
 		}
 	}
 	if len(fresh) == 0 {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/pause/internal/snapshot"
@@ -193,7 +194,13 @@ func (p *Pod) settleStreams(ctx context.Context, a args, r *Report) (err error) 
 	begin := time.Now()
 	r.Promoted, err = p.sockets.Settle(ctx, snap.Record, a.peers, stream.Settling{
 		Name: strconv.FormatUint(uint64(snap.epoch), 10), Promote: a.promote,
-		Replace: p.inventory.ReplaceSockets,
+		Replace: func(ctx context.Context, sockets map[uint64]int) error {
+			files := make(map[uint64]*fdstore.File, len(sockets))
+			for cookie, fd := range sockets {
+				files[cookie] = fdstore.Lent(fd)
+			}
+			return p.inventory.ReplaceSockets(ctx, files)
+		},
 	})
 	if r.Promoted > 0 {
 		r.TimesMS["settle"] = timing.MS(time.Since(begin))

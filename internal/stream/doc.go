@@ -31,7 +31,7 @@
 //
 //	live, err := streams.ScanForRestore(ctx, procs)   // op stop; nil for a new pod
 //	back, err := streams.Restore(ctx, rec, live, gen) // op rollback, restore
-//	file := back.Socket(cookie)                       // for a process that lacks it
+//	file := back.File(cookie)                       // for a process that lacks it
 //	err = Install(ctx, frozen, files, items)          // often nothing
 //	rec = back.Record()                               // identities as they are now
 //	err = back.Release(ctx)                           // op release, after the barrier

@@ -154,7 +154,7 @@ func (s *stage) anew(st *Streams, rec *Record, old ...int) (a, b, c int) {
 	must(s.t, err)
 	got := []int{-1, -1, -1}
 	for i, k := range cookies {
-		fd := r.Socket(k).FD()
+		fd := r.File(k).FD()
 		if fd < 0 {
 			s.t.Fatalf("no socket %d", k)
 		}

@@ -104,13 +104,13 @@ func settleAll(t testing.TB, ps []*party, peers map[job.PodIndex][]Mark) (recs [
 }
 
 // replacer does for a party what package pause does.
-func (p *party) replacer() func(context.Context, map[uint64]*fdstore.File) error {
+func (p *party) replacer() func(context.Context, map[uint64]int) error {
 	epolls := p.epolls()
-	return func(ctx context.Context, sockets map[uint64]*fdstore.File) error {
+	return func(ctx context.Context, sockets map[uint64]int) error {
 		var items []Item
 		for _, s := range p.live.Slots() {
-			if file, ok := sockets[s.Cookie]; ok {
-				items = append(items, Item{FD: s.FD, CloExec: closesOnExec(p.pid(), s.FD), File: file, Epoll: epolls[s.FD]})
+			if fd, ok := sockets[s.Cookie]; ok {
+				items = append(items, Item{FD: s.FD, CloExec: closesOnExec(p.pid(), s.FD), File: fdstore.Lent(fd), Epoll: epolls[s.FD]})
 			}
 		}
 		return Install(ctx, p.fz, fdstore.New(nil), items)

@@ -61,7 +61,7 @@ func TestMoreSocketsThanOurLimit(t *testing.T) {
 	defer func() { must(t, r.Close()) }()
 	must(t, r.Release(testCtx(t)))
 	for i, cookie := range cookies {
-		asAtEpoch(i, r.Socket(cookie).FD())
+		asAtEpoch(i, r.File(cookie).FD())
 		must(t, r.live.files.Trim())
 	}
 }

@@ -235,8 +235,8 @@ func (k *socket) named(op string, err error) error {
 	return fmt.Errorf("stream: %s tcp %s-%s: %w", op, k.want.Local, k.want.Remote, err)
 }
 
-// Socket returns the socket that has the given identity in the record, or nil. It is valid until Close.
-func (r *Restored) Socket(cookie uint64) *fdstore.File {
+// File returns the socket that has the given identity in the record, or nil. It is valid until Close.
+func (r *Restored) File(cookie uint64) *fdstore.File {
 	if k := r.byOld[cookie]; k != nil {
 		return k.file
 	}

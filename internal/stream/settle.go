@@ -16,7 +16,6 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
@@ -32,7 +31,7 @@ type Settling struct {
 
 	// Replace installs our sockets at all descriptors of the sockets that they replace. The map is
 	// keyed by the identities of the old sockets.
-	Replace func(ctx context.Context, sockets map[uint64]*fdstore.File) error
+	Replace func(ctx context.Context, sockets map[uint64]int) error
 }
 
 // Bounds of Settle. meeting and agreed count the time without progress.
@@ -275,7 +274,7 @@ func (set *Set) replace(ctx context.Context, moves []*move, how Settling) error 
 	if len(moves) == 0 {
 		return nil
 	}
-	t, sockets, byOld := set.streams.promoted, map[uint64]*fdstore.File{}, map[uint64]*promotion{}
+	t, sockets, byOld := set.streams.promoted, map[uint64]int{}, map[uint64]*promotion{}
 	t.mu.Lock() // or Closed would see guards that no process has yet
 	defer t.mu.Unlock()
 	for _, m := range moves {
@@ -283,7 +282,7 @@ func (set *Set) replace(ctx context.Context, moves []*move, how Settling) error 
 		if err != nil {
 			return err
 		}
-		t.byCookie[cookie], sockets[m.tcp.Cookie], byOld[m.tcp.Cookie] = m.to, fdstore.Lent(m.host), m.to
+		t.byCookie[cookie], sockets[m.tcp.Cookie], byOld[m.tcp.Cookie] = m.to, m.host, m.to
 		if err := errors.Join(t.guard(m.to, m.host), m.holdPlace()); err != nil {
 			return fmt.Errorf("%s: %w", m.end.name(), err)
 		}

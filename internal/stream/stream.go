@@ -53,6 +53,8 @@ type Slot struct {
 	PID    int // as in Process
 	FD     int
 	Cookie uint64
+
+	CloExec bool // only Set.Slots sets it
 }
 
 // Forget makes the kernel drop every connection of the pod's namespace. It is for the end of a pod:

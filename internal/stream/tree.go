@@ -67,8 +67,8 @@ func (set *Set) join() error {
 // closed: the kernel does not keep its addresses (TIME_WAIT).
 //
 // Expected errors: kernel errors. Source: socket(7), SO_LINGER.
-func (set *Set) ResetOnClose(ctx context.Context) error {
-	return each(ctx, set.files, set.ends, grainQuick, func(e *end) error {
+func (set *Set) ResetOnClose() error {
+	return each(context.Background(), set.files, set.ends, grainQuick, func(e *end) error {
 		if e.tcp.State == stateListen {
 			return nil
 		}

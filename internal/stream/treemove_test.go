@@ -53,12 +53,12 @@ func TestAnotherMachine(t *testing.T) {
 	if len(back.Notes) != 1 || !strings.Contains(back.Notes[0], old) {
 		t.Errorf("notes %q", back.Notes)
 	}
-	fd := back.Socket(2).FD()
+	fd := back.File(2).FD()
 	buf := make([]byte, 8)
 	if n, ok, err := sys.Receive(fd, buf); err != nil || !ok || string(buf[:n]) != "hello" {
 		t.Errorf("received %q (%v)", buf[:n], err)
 	}
-	fd = back.Socket(1).FD()
+	fd = back.File(1).FD()
 	sa, err := sys.SockName(fd)
 	if err != nil {
 		t.Fatal(err)

@@ -106,7 +106,7 @@ func TestTreeOutside(t *testing.T) {
 			cookie, err := s.sys.SockCookie(fd)
 			must(t, err)
 			back := restoreHere(t, rec, nil)
-			fd = back.Socket(cookie).FD()
+			fd = back.File(cookie).FD()
 			if _, err := receive(fd, make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
 				t.Errorf("read: %v, want a reset", err)
 			}
@@ -127,7 +127,7 @@ func TestTreeConnectingToOutside(t *testing.T) {
 	rec, err := captureTree(s, true)
 	must(t, err)
 	back := restoreHere(t, rec, nil)
-	fd = back.Socket(rec.Ends[0].TCP.Cookie).FD()
+	fd = back.File(rec.Ends[0].TCP.Cookie).FD()
 	if at, err := kernel.AddrOf(s.sys.SockName(fd)); err != nil || at.String() != "0.0.0.0:0" {
 		t.Errorf("the socket has address %v (%v)", at, err)
 	}
@@ -173,7 +173,7 @@ func TestTreeWaitsForPort(t *testing.T) {
 		}
 		return 0
 	})
-	fd := back.Socket(1).FD()
+	fd := back.File(1).FD()
 	if now, err := kernel.AddrOf(sys.SockName(fd)); err != nil || now != at || binds < 3 {
 		t.Errorf("after %d attempts the listener is at %v (%v), want %v", binds, now, err, at)
 	}

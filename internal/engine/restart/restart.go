@@ -170,4 +170,4 @@ type sources struct {
 }
 
 // Socket returns a connection of the image.
-func (s sources) Socket(cookie uint64) *fdstore.File { return s.pod.Sockets.Socket(cookie) }
+func (s sources) Socket(cookie uint64) *fdstore.File { return s.pod.Sockets.File(cookie) }

@@ -74,7 +74,7 @@ func makeUDP(x *Restorer) (err error) {
 	}
 	for i := range x.Want {
 		if live := x.File(i + 1); live != nil && x.Want[i].UDP != nil {
-			x.udp.Keep(i+1, live)
+			x.udp.KeepFile(i+1, live)
 		}
 	}
 	if x.MakeWay != nil {

@@ -174,9 +174,9 @@ func NewUDP(sys *kernel.Sys, store *fdstore.Store, descs []image.Description) (*
 	return x, nil
 }
 
-// Keep says that a live socket, bound to the right address, stays in the
+// KeepFile says that a live socket, bound to the right address, stays in the
 // place of a description.
-func (x *UDP) Keep(desc int, live *fdstore.File) {
+func (x *UDP) KeepFile(desc int, live *fdstore.File) {
 	x.sockets[desc].file, x.sockets[desc].kept = live, true
 }
 

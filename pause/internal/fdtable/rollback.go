@@ -128,7 +128,7 @@ func (pl *Plan) Supply(ctx context.Context, back *stream.Restored) error {
 	for i := range pl.Descs {
 		switch d := &pl.Descs[i]; {
 		case d.Want.TCP != nil && back != nil:
-			if file := back.Socket(d.Want.TCP.Cookie); file != nil {
+			if file := back.File(d.Want.TCP.Cookie); file != nil {
 				pl.ours.LendFile(i+1, file)
 			}
 		case d.Live != nil:

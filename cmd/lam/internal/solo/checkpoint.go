@@ -138,7 +138,7 @@ func forgetful(ctx context.Context, pid int) {
 	if err != nil {
 		return
 	}
-	_ = errors.Join(set.ResetOnClose(ctx), set.Close()) //nolint:errcheck // see above
+	_ = errors.Join(set.ResetOnClose(), set.Close()) //nolint:errcheck // see above
 }
 
 // Transient obstacles, such as a connection being set up, are waited for.
