@@ -39,7 +39,8 @@ func TestDescriptorsOfAllProcesses(t *testing.T) {
 		}
 		c.must("/bin/mkdir", c.dir+"/go")
 		r := begin("1")
-		if code, out := r.wait(); code != 0 || strings.Count(out, "intact") != 4 || strings.Contains(out, "ready") {
+		want := strings.Repeat("ready\n", 4) + strings.Repeat("intact\n", 4) // a pipe gets the earlier output again
+		if code, out := r.wait(); code != 0 || out != want || !strings.Contains(r.err.String(), "from checkpoint 1") {
 			t.Errorf("exit code %d, output %q: %s", code, out, r.err.String())
 		}
 	})
