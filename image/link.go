@@ -1,6 +1,7 @@
 package image
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,11 +12,11 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Link is Copy by hard links, for a directory on the same file system. It takes no room and reads no pages, so
-// damage is in both images, and is found by the check before their use.
+// Link is Copy by hard links, for a directory on the same file system. It takes no room and reads no pages but those of helpers,
+// so damage is in both images, and is found by the check before their use.
 //
 // Expected errors: as Copy; those of link(2), where Copy may succeed. Nothing is left then.
-func (d *JobDir) Link(to *JobDir, epoch job.Epoch, pod job.PodIndex, want job.Written) error {
+func (d *JobDir) Link(ctx context.Context, to *JobDir, epoch job.Epoch, pod job.PodIndex, want job.Written) error {
 	here, err := d.Summary(epoch, pod)
 	if err != nil {
 		return fmt.Errorf("link image: %w", err)
@@ -28,7 +29,7 @@ func (d *JobDir) Link(to *JobDir, epoch job.Epoch, pod job.PodIndex, want job.Wr
 	if err != nil {
 		return fmt.Errorf("link image: %w", err)
 	}
-	if err = r.linkAll(here); err == nil {
+	if err = r.linkAll(ctx, here); err == nil {
 		_, err = r.Commit()
 	}
 	if err != nil {
@@ -38,19 +39,31 @@ func (d *JobDir) Link(to *JobDir, epoch job.Epoch, pod job.PodIndex, want job.Wr
 }
 
 // linkAll links the files of an image. Commit finds out whether it is the one that was announced.
-func (r *Receiver) linkAll(from *Summary) error {
+func (r *Receiver) linkAll(ctx context.Context, from *Summary) error {
 	r.manifest, r.files = from.manifest, from.Written().Files
 	maps.DeleteFunc(r.files, func(name string, _ job.File) bool { return from.omits(name) })
 	for name := range r.files {
-		if err := r.step.before("link " + name); err != nil {
+		if err := r.link(ctx, from.dir, name); err != nil {
 			return err
 		}
-		if err := unix.Linkat(int(from.dir.Fd()), name, int(r.dir.Fd()), name, 0); err != nil {
-			return &os.LinkError{Op: "link", Old: from.dir.Name() + "/" + name, New: r.dir.Name(), Err: err}
-		}
-		if r.got[name] = true; isHelperFile(name) {
-			_ = helperPool{r.parent}.offer(r.dir, name, name) // it may have one
+	}
+	return nil
+}
+
+// link links one file. Of a helper's copies, which each node has written for itself, the job keeps one.
+func (r *Receiver) link(ctx context.Context, from *os.File, name string) error {
+	if err := r.step.before("link " + name); err != nil {
+		return err
+	}
+	if isHelperFile(name) {
+		_ = helperPool{r.parent}.offer(from, name, name) // it may have one
+		if r.shareHelper(ctx, r.manifest, name) {
+			return nil
 		}
 	}
+	if err := unix.Linkat(int(from.Fd()), name, int(r.dir.Fd()), name, 0); err != nil {
+		return &os.LinkError{Op: "link", Old: from.Name() + "/" + name, New: r.dir.Name(), Err: err}
+	}
+	r.got[name] = true
 	return nil
 }

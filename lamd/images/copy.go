@@ -46,7 +46,7 @@ func (k *Keeper) copy(ctx context.Context, r nodeapi.CopyRequest) (out nodeapi.C
 	}
 	defer func() { _ = dir.Close() }()
 	if k.links(r.Owner) {
-		k.link(dir, r) // receive checks the image, or fetches it after all
+		k.link(ctx, dir, r) // receive checks the image, or fetches it after all
 	}
 	recv, err := k.receive(ctx, dir, r, &out)
 	if err != nil || recv == nil {

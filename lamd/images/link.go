@@ -1,6 +1,7 @@
 package images
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -39,7 +40,7 @@ func OpenCommon(self job.NodeID, common, stateDir string, peers Peers, log zerol
 func (k *Keeper) links(o nodeapi.Owner) bool { return k.common != "" && int(o.UID) == os.Geteuid() }
 
 // link gives dir the image that r asks for, if a holder has it on the same file system.
-func (k *Keeper) link(dir *image.JobDir, r nodeapi.CopyRequest) {
+func (k *Keeper) link(ctx context.Context, dir *image.JobDir, r nodeapi.CopyRequest) {
 	for _, holder := range r.From {
 		path := string(holder)
 		if !holder.Shared() {
@@ -47,7 +48,7 @@ func (k *Keeper) link(dir *image.JobDir, r nodeapi.CopyRequest) {
 		}
 		from, err := image.OpenJob(path, r.Job)
 		if err == nil {
-			err = errors.Join(from.Link(dir, r.Epoch, r.Pod, r.Written), from.Close())
+			err = errors.Join(from.Link(ctx, dir, r.Epoch, r.Pod, r.Written), from.Close())
 		}
 		if err == nil {
 			return

@@ -206,7 +206,7 @@ func inShared(ctx context.Context, dir *image.JobDir, r nodeapi.SharedRequest) (
 // saveImage brings the image of a pod to a shared directory, and returns the bytes that are new there.
 func saveImage(ctx context.Context, from, to *image.JobDir, r *nodeapi.SharedRequest) (int64, error) {
 	if r.Link {
-		if bytes, err := from.Lacking(to, r.Epoch, r.Pod); err == nil && from.Link(to, r.Epoch, r.Pod, r.Written) == nil {
+		if bytes, err := from.Lacking(to, r.Epoch, r.Pod); err == nil && from.Link(ctx, to, r.Epoch, r.Pod, r.Written) == nil {
 			return bytes, nil
 		}
 	}
