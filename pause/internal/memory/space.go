@@ -31,7 +31,7 @@ type space struct {
 	cancelCollapse context.CancelFunc // may be nil
 
 	reaper    bool // the program would reap its orphans; see suspendReapers
-	suspended bool // its role as a subreaper is
+	suspended bool // it is a subreaper whose flag is cleared until resumeReapers
 
 	// Set by the copying that goes on after a stall.
 	stale     atomic.Bool  // flags are out of date
