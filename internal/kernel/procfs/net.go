@@ -4,7 +4,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -67,13 +66,14 @@ func SNMPCounter(snmp, protocol, name string) (n uint64) {
 // RawPeer returns the address that the raw socket with the inode ino is connected to, the zero
 // value for none. getpeername(2) does not report it unless connect(2) was given a port.
 //
-// Expected errors: ENOENT (it is of another network namespace). Source: proc_net(5).
+// Expected errors: ENOENT (it is of another network namespace, or the table changed while it was
+// read). Source: proc_net(5).
 func RawPeer(family int, ino uint64) (netip.Addr, error) {
 	path := "/proc/thread-self/net/raw"
 	if family == unix.AF_INET6 {
 		path += "6"
 	}
-	table, err := os.ReadFile(path)
+	table, err := readWhole(path)
 	if err != nil {
 		return netip.Addr{}, err
 	}

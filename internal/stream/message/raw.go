@@ -21,6 +21,11 @@ import (
 // Raw and packet sockets have no exclusive address. So they are always recreated, even for a process
 // that is rolled back in place. Source: raw(7), packet(7).
 
+// tableReadings is how often a socket is looked for in the kernel's table. The table is read in
+// pieces, each of which starts at an index: a row is skipped if any process of the network namespace
+// closes a socket between two pieces.
+const tableReadings = 20
+
 // IsRaw reports whether DescribeRaw describes sockets of a family and a type.
 func IsRaw(family, typ int) bool {
 	return family == unix.AF_PACKET || typ == unix.SOCK_RAW && (family == unix.AF_INET || family == unix.AF_INET6)
@@ -41,7 +46,12 @@ func DescribeRaw(sys *kernel.Sys, fd int, ino uint64) (r *image.RawEnd, why stri
 	if r.Family == unix.AF_PACKET {
 		describe = describePacket
 	}
-	if why, err = describe(sys, fd, ino, r); errors.Is(err, unix.ENOENT) {
+	for range tableReadings {
+		if why, err = describe(sys, fd, ino, r); !errors.Is(err, unix.ENOENT) {
+			break
+		}
+	}
+	if errors.Is(err, unix.ENOENT) {
 		return r, "a raw or packet socket that the kernel does not describe is not supported", nil
 	} else if err != nil || why != "" {
 		return r, why, err

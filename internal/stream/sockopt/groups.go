@@ -1,6 +1,7 @@
 package sockopt
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -96,7 +97,7 @@ func (s Socket) join(list string) error {
 // interfaceGroups lists the groups that any socket of the network namespace is a
 // member of; an IPv6 socket may be in groups of both families.
 func interfaceGroups(family int) ([]group, error) {
-	b, err := os.ReadFile("/proc/thread-self/net/igmp")
+	b, err := readTable("/proc/thread-self/net/igmp")
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +105,7 @@ func interfaceGroups(family int) ([]group, error) {
 	if err != nil || family != unix.AF_INET6 {
 		return list, err
 	}
-	b, err = os.ReadFile("/proc/thread-self/net/igmp6")
+	b, err = readTable("/proc/thread-self/net/igmp6")
 	if errors.Is(err, os.ErrNotExist) { // a kernel without IPv6
 		return list, nil
 	}
@@ -113,6 +114,20 @@ func interfaceGroups(family int) ([]group, error) {
 	}
 	more, err := parseIGMP6(string(b))
 	return append(list, more...), err
+}
+
+// readTable reads a table of groups until two readings agree. The kernel skips a row if another
+// process leaves a group during a reading.
+func readTable(path string) ([]byte, error) {
+	last, err := os.ReadFile(path)
+	for tries := 20; err == nil && tries > 0; tries-- {
+		var next []byte
+		if next, err = os.ReadFile(path); bytes.Equal(next, last) {
+			break
+		}
+		last = next
+	}
+	return last, err
 }
 
 // parseIGMP reads /proc/net/igmp: a line for each interface, followed by an indented line for each
