@@ -80,10 +80,13 @@ func (j *churning) committed(ctx context.Context) (control.Event, error) {
 	return j.AwaitEvent(ctx, after, func(e control.Event) bool { return e.Event == "checkpoint.committed" })
 }
 
-// second takes two checkpoints, and returns the event of the second, which is like all later ones.
-func (j *churning) second(ctx context.Context) (control.Event, error) {
-	if err := j.protect(ctx); err != nil {
-		return control.Event{}, err
+// third takes three checkpoints, and returns the event of the last, which is like all later ones: the first two
+// each fill one of the two copies of memory.
+func (j *churning) third(ctx context.Context) (control.Event, error) {
+	for range 2 {
+		if err := j.protect(ctx); err != nil {
+			return control.Event{}, err
+		}
 	}
 	return j.committed(ctx)
 }
@@ -120,7 +123,7 @@ func (s *speed) wide(ctx context.Context, _ int) error {
 	}
 	ours, theirs, err := s.withRelease(ctx, func(lam string, f findings) turn {
 		return s.talking(load{lam: lam, program: wide, mb: 2}, 2, s.PerNode, func(ctx context.Context, j *churning) error {
-			e, err := j.second(ctx)
+			e, err := j.third(ctx)
 			if err != nil {
 				return err
 			}
@@ -160,7 +163,7 @@ func (s *speed) idle(ctx context.Context, _ int) error {
 	const perNode = 4 // so that the launcher counts for little
 	ours, theirs, err := s.withRelease(ctx, func(lam string, f findings) turn {
 		return s.talking(load{lam: lam, program: linked, mb: 2}, 2, perNode, func(ctx context.Context, j *churning) error {
-			e, err := j.second(ctx)
+			e, err := j.third(ctx)
 			if err != nil {
 				return err
 			}

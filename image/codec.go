@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/lampause/lampause/job"
 )
 
 // The format of a manifest. All numbers are little-endian.
@@ -112,33 +114,58 @@ func manifestSum(b []byte) (sum [sha256.Size]byte) {
 	return sum
 }
 
-// decodeManifest checks and parses a stored manifest. Blobs of the result share memory with b. All
-// allocations are bounded by the size of b.
-//
-// Expected errors: ErrCorrupt, ErrIncomplete, ErrVersion.
-func decodeManifest(b []byte) (*Manifest, error) {
+// splitManifest checks the header and the checksum of a stored manifest, and returns its parts.
+func splitManifest(b []byte) (text, lens, blobs []byte, _ error) {
 	le := binary.LittleEndian
 	if len(b) < manifestHeader || string(b[:8]) != manifestMagic {
-		return nil, fmt.Errorf("%w: not a manifest", ErrCorrupt)
+		return nil, nil, nil, fmt.Errorf("%w: not a manifest", ErrCorrupt)
 	}
 	if sum := manifestSum(b); string(sum[:]) != string(b[40:manifestHeader]) {
-		return nil, fmt.Errorf("%w: manifest checksum", ErrCorrupt)
+		return nil, nil, nil, fmt.Errorf("%w: manifest checksum", ErrCorrupt)
 	}
 	if err := checkVersion("manifest", int(le.Uint32(b[8:]))); err != nil {
-		return nil, err
+		return nil, nil, nil, err
 	}
 	if le.Uint32(b[12:]) != 0 {
-		return nil, fmt.Errorf("%w: manifest header", ErrCorrupt)
+		return nil, nil, nil, fmt.Errorf("%w: manifest header", ErrCorrupt)
 	}
 	textLen, count, total := le.Uint64(b[16:]), le.Uint64(b[24:]), le.Uint64(b[32:])
 	rest := b[manifestHeader:]
 	size := uint64(len(rest))
 	if textLen > size || count > (size-textLen)/8 || total != size-textLen-8*count {
-		return nil, fmt.Errorf("%w: manifest lengths", ErrCorrupt)
+		return nil, nil, nil, fmt.Errorf("%w: manifest lengths", ErrCorrupt)
+	}
+	return rest[:textLen], rest[textLen : textLen+8*count], rest[textLen+8*count:], nil
+}
+
+// listing is what a manifest says of its page files.
+type listing struct {
+	Identity
+	Files map[string]job.File `json:"files"`
+	Tails map[string]uint64   `json:"tails"`
+}
+
+// decodeListing is decodeManifest for the page files alone, which takes a fraction of the time.
+func decodeListing(b []byte) (l listing, _ error) {
+	text, _, _, err := splitManifest(b)
+	if err == nil {
+		err = json.Unmarshal(text, &l)
+	}
+	return l, err
+}
+
+// decodeManifest checks and parses a stored manifest. Blobs of the result share memory with b. All
+// allocations are bounded by the size of b.
+//
+// Expected errors: ErrCorrupt, ErrIncomplete, ErrVersion.
+func decodeManifest(b []byte) (*Manifest, error) {
+	text, lens, blobs, err := splitManifest(b)
+	if err != nil {
+		return nil, err
 	}
 	m := new(Manifest)
 	stored := storedManifest{Manifest: m}
-	if err := Decode("manifest", rest[:textLen], &stored); err != nil {
+	if err := Decode("manifest", text, &stored); err != nil {
 		return nil, err
 	}
 	if err := stored.Tables.expand(m); err != nil {
@@ -147,7 +174,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if err := stored.unescapeNames(); err != nil {
 		return nil, err
 	}
-	if err := takeBlobs(m, rest[textLen:textLen+8*count], rest[textLen+8*count:]); err != nil {
+	if err := takeBlobs(m, lens, blobs); err != nil {
 		return nil, err
 	}
 	return m, m.Validate()

@@ -67,7 +67,7 @@ func (r *Receiver) shareAll(ctx context.Context, m *Manifest) error {
 		if err != nil {
 			continue
 		}
-		other, err := decodeManifest(data)
+		other, err := decodeListing(data)
 		if err != nil || other.Pod != m.Pod {
 			continue
 		}

@@ -147,9 +147,14 @@ func EndLeases(ctx context.Context, f *proc.Frozen) error {
 	if err != nil {
 		return err
 	}
+	dir, err := procfs.OpenDescriptors(f.PID)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
 	var leased []int
 	for _, fd := range fds {
-		info, err := procfs.ReadFDInfo(f.PID, fd)
+		info, err := dir.Info(fd)
 		if err != nil {
 			return err
 		}

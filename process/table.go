@@ -86,13 +86,18 @@ func (x *Descriptions) look(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
+	dir, err := procfs.OpenDescriptors(t.f.PID)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
 	wanted := fdkind.ByNumber(t.want)
 	t.have = make([]descriptor, len(nums))
 	for i, num := range nums {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if t.have[i], err = x.lookAt(ctx, t.f, num, wanted[num]); err != nil {
+		if t.have[i], err = x.lookAt(ctx, t.f, dir, num, wanted[num]); err != nil {
 			return fmt.Errorf("descriptor %d: %w", num, err)
 		}
 	}
@@ -101,8 +106,8 @@ func (x *Descriptions) look(ctx context.Context, t *table) error {
 }
 
 // lookAt reads descriptor num of f, which should have description id.
-func (x *Descriptions) lookAt(ctx context.Context, f *proc.Frozen, num, id int) (descriptor, error) {
-	d, err := readDescriptor(f.PID, num)
+func (x *Descriptions) lookAt(ctx context.Context, f *proc.Frozen, dir *procfs.Descriptors, num, id int) (descriptor, error) {
+	d, err := readDescriptor(dir, num)
 	if err != nil || !x.Has(id) {
 		return d, err
 	}
@@ -126,8 +131,8 @@ func (x *Descriptions) lookAt(ctx context.Context, f *proc.Frozen, num, id int) 
 }
 
 // readDescriptor reads the state of a descriptor from /proc.
-func readDescriptor(pid, num int) (d descriptor, err error) {
-	if d.info, err = procfs.ReadFDInfo(pid, num); err != nil {
+func readDescriptor(dir *procfs.Descriptors, num int) (d descriptor, err error) {
+	if d.info, err = dir.Info(num); err != nil {
 		return d, err
 	}
 	d.Num, d.CloExec = num, d.info.Flags&unix.O_CLOEXEC != 0

@@ -1,6 +1,9 @@
 package stream
 
 import (
+	"bytes"
+	"encoding/base64"
+	"encoding/gob"
 	"encoding/json"
 	"fmt"
 
@@ -57,22 +60,29 @@ func Match(pods map[job.PodIndex]json.RawMessage) (map[job.PodIndex]json.RawMess
 	return out, nil
 }
 
-// EncodeMarks returns marks as text for another pod.
+// EncodeMarks returns marks as text for another pod: a JSON string that holds their gob. The ranks stand
+// while it passes four programs, each of which would take longer to parse the objects than the capture takes.
 func EncodeMarks(marks []Mark) (json.RawMessage, error) {
-	text, err := json.Marshal(marks)
-	if err != nil {
+	var packed bytes.Buffer
+	if err := gob.NewEncoder(&packed).Encode(marks); err != nil {
 		return nil, fmt.Errorf("stream: marks: %w", err)
 	}
-	return text, nil
+	return append(base64.StdEncoding.AppendEncode([]byte{'"'}, packed.Bytes()), '"'), nil
 }
 
-// DecodeMarks reads what EncodeMarks wrote. Empty text means no marks.
+// DecodeMarks reads what EncodeMarks wrote, or a JSON array of marks. Empty text means no marks.
 func DecodeMarks(text json.RawMessage) ([]Mark, error) {
 	if len(text) == 0 {
 		return nil, nil
 	}
 	var marks []Mark
-	if err := json.Unmarshal(text, &marks); err != nil {
+	var err error
+	if text[0] == '"' {
+		err = gob.NewDecoder(base64.NewDecoder(base64.StdEncoding, bytes.NewReader(bytes.Trim(text, `"`)))).Decode(&marks)
+	} else {
+		err = json.Unmarshal(text, &marks)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("stream: marks: %w", err)
 	}
 	return marks, nil

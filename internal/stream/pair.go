@@ -107,22 +107,30 @@ func Pair(pods map[job.PodIndex][]Mark) (map[job.PodIndex][]Mark, error) {
 		}
 		return place{pod, f}
 	}
-	ends := map[place]Mark{}
+	all := 0
+	for _, marks := range pods {
+		all += len(marks)
+	}
+	ends := make(map[place]*Mark, all)
 	var refused []Obstacle
 	for pod, marks := range pods {
-		for _, m := range marks {
+		for i, m := range marks {
 			at := where(pod, m.Flow)
 			if _, twice := ends[at]; twice {
 				refused = append(refused, obstacle(m, "two sockets have these addresses"))
 			}
-			ends[at] = m
+			ends[at] = &marks[i]
 		}
 	}
 	peers := make(map[job.PodIndex][]Mark, len(pods))
 	for pod, marks := range pods {
-		peers[pod] = []Mark{}
+		peers[pod] = make([]Mark, 0, len(marks))
 		for _, m := range marks {
-			peer, ok := ends[where(pod, Flow{Local: m.Remote, Remote: m.Local})]
+			var peer Mark
+			found, ok := ends[where(pod, Flow{Local: m.Remote, Remote: m.Local})]
+			if ok {
+				peer = *found
+			}
 			if why := check(m, peer, ok); why != "" {
 				refused = append(refused, obstacle(m, why))
 			}

@@ -101,8 +101,15 @@ func TestMatch(t *testing.T) {
 	}
 	got, err := Match(map[job.PodIndex]json.RawMessage{0: text(ab), 1: text(ba), 2: nil})
 	must(t, err)
-	if d := cmp.Diff(map[job.PodIndex]json.RawMessage{0: text(ba), 1: text(ab), 2: json.RawMessage("[]")}, got); d != "" {
+	if d := cmp.Diff(map[job.PodIndex]json.RawMessage{0: text(ba), 1: text(ab), 2: text()}, got); d != "" {
 		t.Error(d)
+	}
+	objects, err := json.Marshal([]Mark{ab})
+	must(t, err)
+	for _, form := range []json.RawMessage{text(ab), objects} {
+		if back, err := DecodeMarks(form); err != nil || !json.Valid(form) || !cmp.Equal(back, []Mark{ab}) {
+			t.Errorf("%s: %v, %v", form, back, err)
+		}
 	}
 	var no *Refusal
 	if _, err := Match(map[job.PodIndex]json.RawMessage{0: text(ab)}); !errors.As(err, &no) {

@@ -58,12 +58,12 @@ func (d *Descriptors) Read(fd int, st *unix.Stat_t) (link string, _ *FDInfo, _ e
 	} else if isSocket {
 		d.socket = new(*st)
 	}
-	info, err := d.readInfo(fd)
+	info, err := d.Info(fd)
 	return link, info, err
 }
 
-// readInfo is ReadFDInfo. The kernel makes the whole text at the first read, so one that leaves room has it all.
-func (d *Descriptors) readInfo(fd int) (*FDInfo, error) {
+// Info is ReadFDInfo. The kernel makes the whole text at the first read, so one that leaves room has it all.
+func (d *Descriptors) Info(fd int) (*FDInfo, error) {
 	file, err := unix.Openat(d.info, strconv.Itoa(fd), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return ReadFDInfo(d.pid, fd)

@@ -70,7 +70,7 @@ func readMaps(pid int, name string) ([]Map, error) {
 //
 // Expected errors: one that quotes the line that is not understood.
 func ParseMaps(text []byte) ([]Map, error) {
-	var out []Map
+	out := slices.Grow([]Map(nil), bytes.Count(text, []byte("p "))+bytes.Count(text, []byte("s "))) // "r-xp 0000"
 	for line := range bytes.SplitSeq(text, []byte("\n")) {
 		if len(line) == 0 {
 			continue
@@ -107,7 +107,7 @@ func (m *Map) parseDetail(line []byte) bool {
 	if size == nil {
 		return true
 	}
-	kb, err := strconv.ParseUint(strings.TrimSpace(strings.TrimSuffix(string(value), "kB")), 10, 54)
+	kb, err := strconv.ParseUint(string(bytes.TrimSpace(bytes.TrimSuffix(value, []byte("kB")))), 10, 54)
 	*size = kb << 10
 	return err == nil
 }

@@ -168,13 +168,20 @@ func findControl(t *Inventory, o *Descriptor, device uint64) {
 	}
 }
 
-// DescribeTerminal records the controlling terminal of process pid and, by the id that the processes see, the
-// terminal that has its group in the foreground.
-func (t *Inventory) DescribeTerminal(pid int, im *image.Process) {
-	im.Terminal = ptyID(t.Control[pid])
+// DescribeTerminals records the controlling terminals of images, which is by pid, and the foreground group of each
+// terminal, by the id that the processes see.
+func (t *Inventory) DescribeTerminals(images map[int]*image.Process) {
+	inner := map[int]int{}
+	for pid, im := range images {
+		im.Terminal, inner[t.groups[pid]] = ptyID(t.Control[pid]), im.PGID
+	}
 	for _, d := range t.Descs {
-		if p := t.ptys[d.Holders[0].terminal]; d.Pty != nil && d.Pty.Master && p.session != 0 && t.groups[pid] == p.front {
-			d.Pty.Front = im.PGID
+		if d.Pty == nil || !d.Pty.Master {
+			continue
+		}
+		p := t.ptys[d.Holders[0].terminal]
+		if group, ok := inner[p.front]; ok && p.session != 0 {
+			d.Pty.Front = group
 		}
 	}
 }

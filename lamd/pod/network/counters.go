@@ -4,6 +4,9 @@ import (
 	"os"
 	"sync"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
@@ -27,6 +30,10 @@ func (c *closings) count() int {
 		return 0
 	}
 	c.calm = nil
+	if some, err := kernel.Polling().TCPAny(unix.BPF_TCP_FIN_WAIT1, unix.BPF_TCP_LAST_ACK, unix.BPF_TCP_CLOSING, unix.BPF_TCP_CLOSE_WAIT); err == nil && !some {
+		c.calm = &now
+		return 0
+	}
 	sockets, err := procfs.TCPSockets()
 	if err != nil {
 		return 0

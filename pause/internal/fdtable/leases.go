@@ -77,10 +77,10 @@ func (t *Table) needsOpening(d *fdkind.Description) (bool, error) {
 	return false, nil
 }
 
-// leases returns the file leases of process pid. A lease that processes share is assigned to the first of them.
-func (t *Table) leases(pid int) (list []image.Lease) {
-	for _, d := range t.Descs {
-		if l := d.Holders[0].Lease(); l != nil && d.Holders[0].P.PID == pid {
+// leases returns the file leases among the descriptors of a process. A shared lease is assigned to its first holder.
+func (t *Table) leases(files []*fdkind.Descriptor) (list []image.Lease) {
+	for _, o := range files {
+		if l := o.Lease(); l != nil && t.Descs[o.Desc-1].Holders[0] == o {
 			list = append(list, *l)
 		}
 	}

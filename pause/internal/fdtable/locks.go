@@ -15,19 +15,16 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// processLocks returns the POSIX locks of process pid, each once: descriptors
+// processLocks returns the POSIX locks that the descriptors of a process show, each once: descriptors
 // that share a description show the same ones.
-func (t *Table) processLocks(pid int) []image.FileLock {
+func processLocks(files []*fdkind.Descriptor) []image.FileLock {
 	type key struct {
 		dev, ino uint64
 		lock     image.FileLock
 	}
 	seen := map[key]bool{}
 	var out []image.FileLock
-	for _, o := range t.Files {
-		if o.P.PID != pid {
-			continue
-		}
+	for _, o := range files {
 		for _, l := range process.ImageLocks(o.Locks, o.Num, true) {
 			k := key{o.Stat.Dev, o.Stat.Ino, l}
 			k.lock.FD = 0

@@ -285,15 +285,17 @@ func (t *Table) CaptureShared(images map[int]*image.Process) ([]image.Queue, []i
 // Describe gives images, which is by pid, their descriptors, locks, leases and terminals, and returns the
 // descriptions.
 func (t *Table) Describe(images map[int]*image.Process) []image.Description {
-	for pid, im := range images {
-		im.FDs, im.Locks, im.Leases = nil, t.processLocks(pid), t.leases(pid)
-		t.DescribeTerminal(pid, im)
-	}
+	of := make(map[int][]*fdkind.Descriptor, len(images))
 	for _, o := range t.Files {
-		if im := images[o.P.PID]; im != nil {
+		of[o.P.PID] = append(of[o.P.PID], o)
+	}
+	for pid, im := range images {
+		im.FDs, im.Locks, im.Leases = nil, processLocks(of[pid]), t.leases(of[pid])
+		for _, o := range of[pid] {
 			im.FDs = append(im.FDs, image.FD{Num: o.Num, CloExec: o.Info.Flags&unix.O_CLOEXEC != 0, Desc: o.Desc})
 		}
 	}
+	t.DescribeTerminals(images)
 	t.describeServers()
 	descs := make([]image.Description, len(t.Descs))
 	for i, d := range t.Descs {

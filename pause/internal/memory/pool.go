@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"github.com/rs/zerolog"
 
@@ -105,12 +106,13 @@ func (g *Pool) Prepare(ctx context.Context, committed *Epoch) error {
 	return g.prefill(ctx, committed)
 }
 
-// lookEvery is after how many pieces prefill checks whether memory is short.
-const lookEvery = 16
+// lookEvery is after how many bytes prefill checks whether memory is short.
+const lookEvery = 64 << 20
 
 // prefill makes a second copy of what is kept, where there is none yet, so that even the second
 // checkpoint copies only what changed.
 func (g *Pool) prefill(ctx context.Context, snap *Epoch) error {
+	var filled atomic.Uint64
 	for _, c := range snap.procs {
 		m, ok := c.pages.(*ramCopy)
 		if !ok || m.scan == 0 || m.of != g.space(g.tree.Known(c.of.PID)) || g.hasCopy(m.of) {
@@ -123,7 +125,7 @@ func (g *Pool) prefill(ctx context.Context, snap *Epoch) error {
 		second := newRAMCopy(m.runs, buf)
 		list := kernel.Pieces(m.runs, unitSize)
 		err = spread(ctx, g.Workers(2), len(list), func(i int) error {
-			if i%lookEvery == lookEvery-1 { // Relieve has to wait meanwhile
+			if n := list[i].Len(); filled.Add(n)%lookEvery < n { // Relieve has to wait meanwhile
 				if crowds, _ := g.Pressure(0); crowds {
 					return fmt.Errorf("the ranks need the memory of the spare copy: %w", ErrBudget)
 				}

@@ -16,6 +16,9 @@ import (
 
 // sameFile refuses a file that has taken the name or the inode number of a file of the epoch.
 func (u *processRollback) sameFile(f *image.MappedFile) error {
+	if _, ok := u.rb.same.Load(*f); ok {
+		return nil
+	}
 	path := procfs.Root(u.p.PID) + f.Path
 	var st unix.Stat_t
 	err := unix.Stat(path, &st)
@@ -29,6 +32,7 @@ func (u *processRollback) sameFile(f *image.MappedFile) error {
 	if st.Ino != f.Ino || birth != f.Birth { // mappings report other devices than stat(2) on some file systems
 		return process.ErrReplaced
 	}
+	u.rb.same.Store(*f, nil)
 	return nil
 }
 

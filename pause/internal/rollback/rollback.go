@@ -61,6 +61,7 @@ type Rollback struct {
 	live   *fdtable.Table     // what the processes have open now; nil for Load
 
 	segments sync.Mutex // lets one process at a time recreate a System V segment
+	same     sync.Map   // each image.MappedFile that sameFile has accepted: the ranks map the same files
 }
 
 // New returns a rollback to snap.
@@ -103,6 +104,7 @@ func (rb *Rollback) Clear(ctx context.Context) (lost []job.Rank, _ error) {
 // plan matches the processes of the snapshot with the live ones.
 func (rb *Rollback) plan(live *fdtable.Table) {
 	rb.live = live
+	rb.same.Clear() // files may have been put back since
 	for _, c := range rb.snap.Procs {
 		rb.jobs = append(rb.jobs, &processRollback{rb: rb, p: rb.group.Known(c.PID), c: c, times: timing.Parts{}})
 	}

@@ -27,7 +27,7 @@ func (pc *podCapture) capturePlaces(ctx context.Context) error {
 	}
 	places := map[string]bool{}
 	use := func(path string) {
-		for ; pc.cfg.Temporary.Contain(path); path = filepath.Dir(path) {
+		for ; !places[path] && pc.cfg.Temporary.Contain(path); path = filepath.Dir(path) {
 			places[path] = true
 		}
 	}
