@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/process"
 )
@@ -19,12 +20,12 @@ func frozenOf(procs []*rebuilt) (list []placement.Process) {
 }
 
 // settlePages has the NUMA nodes follow the threads, whose processors are known by now. It changes the manifest
-// itself, which a later rollback in place uses too. It takes half of the time that is left at most.
+// itself, which a later rollback in place uses too. It gives up when it stalls for half of the time that is left.
 func settlePages(ctx context.Context, b *builder) {
 	placement.Translate(b.m)
 	if end, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/2)
+		ctx, cancel = progress.WithTimeout(ctx, time.Until(end)/2)
 		defer cancel()
 	}
 	own := func(p placement.Process) []kernel.Range {

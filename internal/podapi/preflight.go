@@ -6,5 +6,5 @@ import "time"
 // strings. A pod that is busy with a checkpoint or a recovery answers apierror.NotNow.
 const PathPreflight = "/v1/preflight"
 
-// PreflightMax bounds a request to PathPreflight, including its wait for an op under way.
+// PreflightMax is how long a request to PathPreflight may make no progress, also while it waits for an op under way.
 const PreflightMax = 10 * time.Second

@@ -47,7 +47,7 @@ func (a *Adviser) Advise(ctx context.Context, r kernel.Range, how uint64) error 
 
 // Alone reports whether the process has left the address space: it has ended, or executed another program.
 func (a *Adviser) Alone() bool {
-	order, err := a.f.sys.Kcmp(a.of, a.f.PID, kernel.KcmpVM, 0, 0)
+	order, err := kernel.Polling().Kcmp(a.of, a.f.PID, kernel.KcmpVM, 0, 0)
 	return order != 0 || err != nil
 }
 

@@ -26,7 +26,7 @@ func awaitStop(sys *kernel.Sys, pid, tid int, deadline time.Time) (unix.WaitStat
 		return ws, err
 	}
 	defer progress.Await(func() string { return progress.Thread(pid, tid) })()
-	count, inKernel := progress.Count(), kernelWork(tid)
+	count, inKernel := progress.Count(), kernelWork(tid, longestCall(pid))
 	for left := allowed - lookEvery; left > 0; { // counted in slices, so a suspension of the job takes nothing
 		if ws, err = sys.WaitStop(tid, time.Now().Add(min(left, lookEvery))); !errors.Is(err, kernel.ErrTimeout) {
 			return ws, err
@@ -42,11 +42,24 @@ func awaitStop(sys *kernel.Sys, pid, tid int, deadline time.Time) (unix.WaitStat
 	return 0, fmt.Errorf("waiting for %s: %w", progress.Thread(pid, tid), kernel.ErrTimeout)
 }
 
-// kernelWork returns a function that reports whether a thread is runnable, and has executed no code of its own
-// since the last call.
-func kernelWork(tid int) func() bool {
+// longestCall is how long a thread may be runnable without stopping, before it is taken to spin in the kernel. A
+// call such as fork(2) goes through all memory, at 10 to 30 times the rate that is allowed here.
+func longestCall(pid int) time.Duration {
+	st, err := procfs.ReadStatus(pid)
+	if err != nil {
+		return 0 // it has ended, which the wait reports
+	}
+	return time.Minute + time.Duration((st.RSSAnon+st.RSSShared)>>30)*time.Second
+}
+
+// kernelWork returns a function, to be called every lookEvery, that reports whether a thread is runnable, and has
+// executed no code of its own since the last call. It does so for the time most.
+func kernelWork(tid int, most time.Duration) func() bool {
 	last, _ := procfs.ReadThreadStat(tid) //nolint:errcheck // it has ended, which the wait reports
 	return func() bool {
+		if most -= lookEvery; most < 0 {
+			return false
+		}
 		before := last
 		last, _ = procfs.ReadThreadStat(tid) //nolint:errcheck // as above
 		return before != nil && last != nil && last.State == 'R' && last.UserTicks == before.UserTicks

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/scheduler"
 )
 
 // preflight asks every pod of a job what would prevent a checkpoint. It changes no state, so the
@@ -36,7 +37,7 @@ func (a *API) preflight(r *http.Request) (any, error) {
 	retryUntil := time.Now().Add(podapi.PreflightMax)
 	nodeapi.AtMost(askAtOnce, len(j.Pods), func(i int) {
 		for {
-			found[i], errs[i] = a.obstacles(r.Context(), j.Pods[i].Node, j.Pods[i].Index, h)
+			found[i], errs[i] = a.obstacles(r.Context(), &j.Pods[i], h)
 			if apierror.CodeOf(errs[i]) != apierror.NotNow || time.Now().After(retryUntil) {
 				return
 			}
@@ -46,9 +47,10 @@ func (a *API) preflight(r *http.Request) (any, error) {
 	return control.Preflight{Obstacles: slices.Concat(found...)}, cmp.Or(errs...)
 }
 
-// obstacles asks one pod once.
-func (a *API) obstacles(ctx context.Context, node job.NodeID, pod job.PodIndex, h podapi.Header) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, podapi.PreflightMax+nodeapi.ShortMax)
+// obstacles asks one pod once. The pod gives up when it makes no progress; our limit is for one that is silent.
+func (a *API) obstacles(ctx context.Context, p *scheduler.Pod, h podapi.Header) ([]string, error) {
+	node, pod := p.Node, p.Index
+	ctx, cancel := context.WithTimeout(ctx, podapi.PreflightMax+nodeapi.ShortMax+time.Duration(len(p.Ranks))*time.Second)
 	defer cancel()
 	var found []string
 	err := a.cfg.Peers.Call(ctx, node, http.MethodPost, nodeapi.PodPath(job.PodID{Job: h.Job, Pod: pod}, podapi.PathPreflight), h, &found)

@@ -75,6 +75,15 @@ type pods struct {
 	// over holds the incarnation up to which the builds of a pod ended here: a start
 	// that comes late must not bring one back.
 	over map[job.PodID]job.Incarnation
+
+	// untold has the failedStart of a pod, by its id, until a request has waited for it. A repetition would
+	// otherwise begin anew, and time out again before it fails.
+	untold sync.Map
+}
+
+type failedStart struct {
+	of  job.Incarnation
+	err error
 }
 
 // localPod is a supervisor of this node. Once it is in the manager, only procs, net and the
@@ -175,9 +184,9 @@ func (m *pods) podDir(id job.PodID) string { return filepath.Join(m.dir, id.Stri
 
 // start builds the pod of spec and returns when its supervisor has its link.
 // An older build of the same pod on this node is ended first; the same one
-// (same incarnation) is left as it is: starting is idempotent.
-func (m *pods) start(ctx context.Context, spec podapi.PodSpec) error {
-	ctx, cancel := progress.Following(ctx, startMax, m.starting.Load)
+// (same incarnation) is left as it is: starting is idempotent. The work outlasts the request.
+func (m *pods) start(request context.Context, spec podapi.PodSpec) error {
+	ctx, cancel := progress.Following(context.WithoutCancel(request), startMax, m.starting.Load)
 	defer cancel()
 	id := idOf(spec)
 	unlock, err := m.busy.Lock(ctx, id)
@@ -185,6 +194,21 @@ func (m *pods) start(ctx context.Context, spec podapi.PodSpec) error {
 		return fmt.Errorf("start pod %v: %w", id, err)
 	}
 	defer unlock()
+	before, _ := m.untold.LoadAndDelete(id)
+	if f, ok := before.(failedStart); ok && f.of == spec.Incarnation {
+		err = f.err
+	} else {
+		err = m.build(ctx, spec)
+	}
+	if err != nil && request.Err() != nil {
+		m.untold.Store(id, failedStart{spec.Incarnation, err})
+	}
+	return err
+}
+
+// build does the work of start. Precondition: the pod's lock in busy is held.
+func (m *pods) build(ctx context.Context, spec podapi.PodSpec) error {
+	id := idOf(spec)
 	if err := m.admit(spec); err != nil {
 		return err
 	}

@@ -180,6 +180,22 @@ func TestPodWithoutLinkIsEnded(t *testing.T) {
 	}
 }
 
+func TestFailedStartIsToldToALaterTry(t *testing.T) {
+	m, s := testPods(t)
+	cause := errors.New("no such device")
+	m.linker = fakeLinker{err: cause}
+	timedOut, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, ctx := range []context.Context{timedOut, timedOut, lamdtest.Context(t)} {
+		if err := m.start(ctx, specOf(7, 1)); !errors.Is(err, cause) || len(s.pods()) != 1 {
+			t.Fatalf("%v, after %d starts", err, len(s.pods()))
+		}
+	}
+	if err := m.start(lamdtest.Context(t), specOf(7, 1)); err == nil || len(s.pods()) != 2 {
+		t.Errorf("once the failure is known: %v, after %d starts", err, len(s.pods()))
+	}
+}
+
 func TestPodNotInItsOwnBook(t *testing.T) {
 	m, s := testPods(t)
 	spec := specOf(7, 1)

@@ -38,7 +38,7 @@ func (n *Node) Start(ctx context.Context, spec podapi.PodSpec) error {
 	if err := n.archive.forget(id); err != nil {
 		return err
 	}
-	return n.pods.start(context.WithoutCancel(ctx), n.complete(spec))
+	return n.pods.start(ctx, n.complete(spec))
 }
 
 // complete adds to a specification what this node decides.

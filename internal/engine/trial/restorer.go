@@ -46,6 +46,7 @@ func Main(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	forgetPlacement(img.Manifest())
 	init, err := o.isolate(ctx, img.Manifest())
 	if err != nil {
 		return err
@@ -102,6 +103,16 @@ func (o *order) restore(ctx context.Context, init *sandbox.Sandbox, img *image.R
 		})
 	}
 	return errors.Join(err, pod.Close())
+}
+
+// forgetPlacement keeps a restore from allocating pages of zeroes, which memoryNeeded does not count.
+func forgetPlacement(m *image.Manifest) {
+	for i := range m.Processes {
+		m.Processes[i].Placement = nil
+	}
+	for i := range m.Objects {
+		m.Objects[i].Placement = nil
+	}
 }
 
 // deadEnds replaces the standard streams, PMI and terminals by sockets that lead nowhere.

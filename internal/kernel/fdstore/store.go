@@ -86,8 +86,11 @@ func (s *Store) Make(fd int, err error) (*File, error) {
 	return s.Keep(fd), nil
 }
 
-// Lent returns a File for a descriptor that stays the caller's. It is of no store, and must not be closed.
+// Lent returns a File for a descriptor that stays the caller's; nil for -1. It is of no store, and must not be closed.
 func Lent(fd int) *File {
+	if fd < 0 {
+		return nil
+	}
 	f := &File{users: 1, near: true}
 	f.fd.Store(int64(fd) + 1)
 	return f

@@ -54,8 +54,13 @@ func Zeroes(p *image.Process, data, zeroes []kernel.Range) []kernel.Range {
 	return zeroesToWrite(p, hugeMode(), here().hasSeveral(), data, zeroes)
 }
 
+// recorded returns the placement of p. Without one, as in releases up to c984175b, zeroes may have taken no memory.
+func recorded(p *image.Process) *image.Placement {
+	return cmp.Or(p.Placement, &image.Placement{SharedZeros: true})
+}
+
 func zeroesToWrite(p *image.Process, mode string, severalNodes bool, data, zeroes []kernel.Range) []kernel.Range {
-	was := cmp.Or(p.Placement, &image.Placement{})
+	was := recorded(p)
 	all, huge := anonymous(p, mode)
 	if severalNodes && len(was.Threads) > 0 && !was.SharedZeros {
 		return kernel.Intersect(zeroes, all)

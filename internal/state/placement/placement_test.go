@@ -193,6 +193,17 @@ func TestTranslatePoliciesAndObjects(t *testing.T) {
 	}
 }
 
+func TestBindingKeepsItsSize(t *testing.T) {
+	m := &image.Manifest{Processes: []image.Process{processOf("0:0", threadWas{[]int{0, 1}, 0x1})}}
+	m.Processes[0].Threads[0].MemPolicy = []uint64{unix.MPOL_BIND, 3}
+	for range 2 {
+		host(2).translate(m, nil)
+		if got := m.Processes[0].Threads[0].MemPolicy; !slices.Equal(got, []uint64{unix.MPOL_BIND, 3}) {
+			t.Errorf("with processors on one node, the policy is %v", got)
+		}
+	}
+}
+
 func TestImageWithoutNodes(t *testing.T) {
 	for want, thread := range map[string]image.Thread{
 		"0:1":   {Affinity: []uint64{0xc}},
@@ -232,8 +243,9 @@ func TestZeroes(t *testing.T) {
 	}{
 		"small pages":       {"madvise", "", nil, nil},
 		"refused":           {"always", "nh", nil, nil},
-		"advised":           {"madvise", "hg", nil, []kernel.Range{pages(500, 512), pages(513, 1024)}},
+		"advised":           {"madvise", "hg", &image.Placement{}, []kernel.Range{pages(500, 512), pages(513, 1024)}},
 		"perhaps only read": {"always", "", &image.Placement{SharedZeros: true, Threads: recorded}, zeroes[:1]},
+		"of a release":      {"always", "", nil, zeroes[:1]},
 		"on NUMA nodes":     {"never", "", &image.Placement{Threads: recorded}, zeroes},
 	} {
 		p := anonymousProcess(c.advice)

@@ -23,6 +23,7 @@ import (
 func Record(ctx context.Context, f *proc.Frozen, im *image.Process, present func() []kernel.Range) (err error) {
 	m, exact := here(), kernel.PagemapScan.Available() // that leaves the kernel's page of zeroes out
 	if exact && !m.hasSeveral() {
+		im.Placement = &image.Placement{}
 		return nil
 	}
 	v := view{pid: f.PID, present: present()}
@@ -31,9 +32,7 @@ func Record(ctx context.Context, f *proc.Frozen, im *image.Process, present func
 		p.Pages, p.Threads = v.sample().String(), m.threadNodes(f, im)
 		p.Policies, err = policies(ctx, f, im.Maps)
 	}
-	if m.hasSeveral() || p.SharedZeros {
-		im.Placement = p
-	}
+	im.Placement = p
 	return err
 }
 

@@ -92,7 +92,7 @@ func (h machine) assume(p *image.Process, usable cpus.Set) {
 	for _, node := range nodes {
 		cycle = append(cycle, byte(node))
 	}
-	p.Placement = &image.Placement{Pages: Runs{{0, string(cycle)}}.String(), SharedZeros: p.Placement != nil && p.Placement.SharedZeros}
+	p.Placement = &image.Placement{Pages: Runs{{0, string(cycle)}}.String(), SharedZeros: recorded(p).SharedZeros}
 }
 
 func (h machine) translateProcess(p *image.Process, shifts []shift) {
@@ -109,11 +109,11 @@ func (h machine) translateProcess(p *image.Process, shifts []shift) {
 	now := &image.Placement{Pages: to.runs(runs).String(), SharedZeros: was.SharedZeros}
 	p.Placement, p.Threads = now, slices.Clone(p.Threads)
 	for i, t := range was.Threads {
-		p.Threads[i].MemPolicy = to.policy(p.Threads[i].MemPolicy)
+		p.Threads[i].MemPolicy = to.policy(p.Threads[i].MemPolicy, h.memory)
 		now.Threads = append(now.Threads, image.ThreadNodes{Allowed: shifts[i].to, Last: to[t.Last]})
 	}
 	for _, r := range was.Policies {
-		now.Policies = append(now.Policies, image.MemoryPolicy{Range: r.Range, Policy: to.policy(r.Policy)})
+		now.Policies = append(now.Policies, image.MemoryPolicy{Range: r.Range, Policy: to.policy(r.Policy, h.memory)})
 	}
 }
 
@@ -197,17 +197,27 @@ func policyNodes(policy []uint64) []int {
 	return members(policy[1:])
 }
 
-func (to nodeMap) policy(policy []uint64) []uint64 {
-	nodes := policyNodes(policy)
-	if len(nodes) == 0 {
+// policy translates a memory policy. A strict binding keeps its number of nodes as far as memory has them, because
+// the kernel kills a process whose nodes are full.
+func (to nodeMap) policy(policy []uint64, memory []int) []uint64 {
+	were, nodes := policyNodes(policy), map[int]bool{}
+	if len(were) == 0 {
 		return policy
 	}
+	for _, node := range were {
+		nodes[to[node]] = true
+	}
+	for _, node := range slices.Concat(common(were, memory), memory) {
+		if policy[0]&0xff == unix.MPOL_BIND && len(nodes) < len(were) {
+			nodes[node] = true
+		}
+	}
 	out := []uint64{policy[0]}
-	for _, node := range nodes {
-		for len(out) < 2+to[node]/64 {
+	for node := range nodes {
+		for len(out) < 2+node/64 {
 			out = append(out, 0)
 		}
-		out[1+to[node]/64] |= 1 << (to[node] % 64)
+		out[1+node/64] |= 1 << (node % 64)
 	}
 	return out
 }

@@ -58,6 +58,7 @@ type running struct {
 	err    error
 
 	awaited atomic.Pointer[string] // nil while it makes progress
+	told    atomic.Bool            // a request that was still waiting has got the result
 }
 
 // Config is what a Machine needs. All fields are required.
@@ -146,10 +147,18 @@ func (p *Machine) mayInterrupt(cur, q podapi.PhaseRequest) bool {
 func (r *running) wait(ctx context.Context) (podapi.PhaseReply, error) {
 	select {
 	case <-r.done:
-		return r.reply, r.err
+		return r.result(ctx)
 	case <-ctx.Done():
 		return podapi.PhaseReply{}, unanswered(ctx)
 	}
+}
+
+// result answers a request with the outcome of an op that has ended.
+func (r *running) result(ctx context.Context) (podapi.PhaseReply, error) {
+	if ctx.Err() == nil {
+		r.told.Store(true)
+	}
+	return r.reply, r.err
 }
 
 // begin starts an op and carries it out. last is the most recently finished op that the caller saw.
@@ -164,9 +173,11 @@ func (p *Machine) begin(ctx context.Context, q podapi.PhaseRequest, last *runnin
 		p.mu.Unlock()
 		return reply, true, nil
 	}
-	if r := p.last; r != last && same(r.q, q) { // carried out while we waited for the turn
+	// It was carried out while we waited for the turn, or has failed between two tries of the leader.
+	if r := p.last; r != nil && same(r.q, q) && (r != last || r.err != nil && !r.told.Load()) {
 		p.mu.Unlock()
-		return r.reply, false, r.err
+		reply, err = r.result(ctx)
+		return reply, false, err
 	}
 	v := p.state.admit(q)
 	if !v.run {
@@ -202,6 +213,7 @@ func (p *Machine) begin(ctx context.Context, q podapi.PhaseRequest, last *runnin
 	}
 	p.mu.Lock()
 	run.reply, run.err = reply, err
+	run.told.Store(ctx.Err() == nil)
 	p.running, p.last = nil, run
 	close(run.done)
 	p.mu.Unlock()

@@ -1,6 +1,8 @@
 package phase
 
 import (
+	"context"
+	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -33,6 +35,22 @@ func TestOpLastsWhileItMakesProgress(t *testing.T) {
 		if err := <-ended; err == nil || !strings.Contains(err.Error(), "no progress for 6s, waiting for process 7") {
 			t.Error(err)
 		}
+	})
+}
+
+func TestFailureBetweenTwoTries(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		p, w := newTestPhases(t, false)
+		w.block = podapi.OpFreeze
+		q := request(podapi.OpFreeze, 1, 1)
+		short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		_, lost := p.Handle(short, q)
+		wantSaid(t, w, "freeze 1")
+		if _, err := p.Handle(t.Context(), q); lost == nil || !errors.Is(err, lost) {
+			t.Errorf("the second try got %v, want %v", err, lost)
+		}
+		wantSaid(t, w, "")
 	})
 }
 

@@ -43,7 +43,7 @@ func (g *Pool) Begin() (_ *Epoch, resident int64) {
 }
 
 // Start decides whether the epoch has room for copies, and which processes can be forked; lean avoids
-// copies in any case. Call Process and Object, then done, then Wait. The copying outlives ctx, but keeps its values.
+// copies in any case. Call Process, Forked, Object, done and Wait. The copying outlives ctx, but keeps its values.
 //
 // Expected errors: *tree.Refusal, if not even the buffers for writing an image have room.
 func (s *Epoch) Start(ctx context.Context, lean bool, times timing.Parts) (done func() error, err error) {

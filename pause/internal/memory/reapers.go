@@ -63,8 +63,8 @@ func (g *Pool) resumeReapers(ctx context.Context) error {
 		if !q.suspended {
 			return nil
 		}
-		q.suspended = false
 		err := twice(func() error { return q.Frozen.Inject(ctx, unix.SYS_PRCTL, unix.PR_SET_CHILD_SUBREAPER, 1) })
+		q.suspended = err != nil // the next call tries again
 		if errors.Is(err, kernel.ErrGone) {
 			return nil // the next step reports the loss
 		}
@@ -72,5 +72,9 @@ func (g *Pool) resumeReapers(ctx context.Context) error {
 	})
 }
 
-// Subreaper reports whether the process is a subreaper, although it says otherwise until the epoch's capture is done.
+// Forked ends the part of a capture in which processes are forked. It is short, as a program whose tracer is
+// killed meanwhile stays without its subreapers.
+func (s *Epoch) Forked(ctx context.Context) error { return s.pool.resumeReapers(ctx) }
+
+// Subreaper reports whether the process is a subreaper, although it says otherwise until Epoch.Forked.
 func (c *Copy) Subreaper() bool { return c.of.suspended }

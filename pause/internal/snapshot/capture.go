@@ -80,7 +80,7 @@ func (s *Snapshot) CaptureSend(ctx context.Context, files *fdtable.Table, o Opti
 			return nil
 		})
 	}
-	if err = errors.Join(eg.Wait(), obs.Err()); err == nil {
+	if err = errors.Join(eg.Wait(), s.Memory.Forked(ctx), obs.Err()); err == nil {
 		pc := &podCapture{cfg: o, snap: s, files: files, byKey: map[fdkind.FileKey]int{}}
 		err = pc.run(ctx, procs, times)
 	}
