@@ -21,7 +21,7 @@ func (s *Sys) SockInt(fd, level, opt int) (int, error) {
 		if optionDisabled(level, opt) {
 			return 0, unix.ENOPROTOOPT
 		}
-		return unix.GetsockoptInt(fd, level, opt)
+		return getsockoptInt(fd, level, opt)
 	})
 }
 

@@ -29,6 +29,15 @@ func getsockoptBytes(fd, level, opt int, b []byte) error {
 	return getsockopt(fd, level, opt, b, &size)
 }
 
+// getsockoptInt reads a number. It does not block, so Go's scheduler is not told: a stall makes fifty such calls
+// for each connection.
+func getsockoptInt(fd, level, opt int) (int, error) {
+	value, size := int32(0), uint32(4)
+	err := errorOf(unix.RawSyscall6(unix.SYS_GETSOCKOPT, uintptr(fd), uintptr(level), uintptr(opt),
+		uintptr(unsafe.Pointer(&value)), uintptr(unsafe.Pointer(&size)), 0))
+	return int(value), err
+}
+
 // getsockopt is the plain system call, which reads and updates size.
 func getsockopt[T any](fd, level, opt int, to []T, size *uint32) error {
 	return errorOf(unix.Syscall6(unix.SYS_GETSOCKOPT, uintptr(fd), uintptr(level), uintptr(opt),
