@@ -46,17 +46,40 @@ func withFabricSettings(p program, environ []string) program {
 // Expected errors: *apierror.Error with job.ExitConfig.
 func checkFabricSettings(ctx context.Context, spec *job.Spec) error {
 	for _, p := range spec.Programs() {
-		if err := rankenv.CheckFabricSettings(ctx, spec.Fabric, p.Env); err != nil {
+		env := p.Env
+		if spec.Launcher != "" {
+			env = slices.Concat(env, exported(p.Argv))
+		}
+		if err := rankenv.CheckFabricSettings(ctx, spec.Fabric, env); err != nil {
 			return fail(job.ExitConfig, "%w", err)
 		}
 	}
 	return nil
 }
 
+// exported returns the variables that a launcher's command line sets for the ranks, as NAME=VALUE.
+func exported(args []string) (env []string) {
+	for i := 1; i < len(args); i++ {
+		switch {
+		case !setsVariable(args[i-1]):
+		case strings.Contains(args[i], "="):
+			env = append(env, args[i])
+		case strings.HasSuffix(args[i-1], "env") && i+1 < len(args):
+			env = append(env, args[i]+"="+args[i+1])
+		}
+	}
+	return env
+}
+
+// setsVariable reports whether a word of a launcher's command line is followed by a variable.
+func setsVariable(word string) bool {
+	return slices.Contains([]string{"x", "env", "genv"}, strings.TrimLeft(word, "-"))
+}
+
 // keepPreloaded adds the provider where a launcher's command line sets LD_PRELOAD for the ranks.
 func keepPreloaded(args []string) {
 	for i := 1; i < len(args); i++ {
-		if !slices.Contains([]string{"x", "env", "genv"}, strings.TrimLeft(args[i-1], "-")) {
+		if !setsVariable(args[i-1]) {
 			continue
 		}
 		if list, ok := strings.CutPrefix(args[i], "LD_PRELOAD="); ok {

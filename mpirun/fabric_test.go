@@ -34,6 +34,13 @@ func TestFabricStaysPreloaded(t *testing.T) {
 	}
 }
 
+func TestFabricSettingsOfALauncher(t *testing.T) {
+	got := exported(strings.Fields("mpirun -x UCX_IB_SL=3 -x HOME -genv LAM_FABRIC_SL 16 --x A=b=c p B=1 -env"))
+	if want := "UCX_IB_SL=3 LAM_FABRIC_SL=16 A=b=c"; strings.Join(got, " ") != want {
+		t.Errorf("%q, want %s", got, want)
+	}
+}
+
 func TestFabricInAScript(t *testing.T) {
 	for env, ok := range map[string]bool{"": true, "LAM_HOSTFILE=h": false, "LAM_HOSTFILE=h LAM_FABRIC=rdma LAM_FABRIC_POD=@p": true} {
 		p := Process{Environ: strings.Fields(env)}

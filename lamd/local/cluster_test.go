@@ -215,6 +215,24 @@ func TestBootShowsRealNodes(t *testing.T) {
 	}
 }
 
+// A node has a /dev/shm of its own, but its images must outlive it.
+func TestStateInSharedMemory(t *testing.T) {
+	dir, err := os.MkdirTemp("/dev/shm", "lam")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	l := newLab(t, 1, 0)
+	l.o.Dirs.State = dir
+	n := l.boot().Nodes[0]
+	state := l.o.Dirs.NodeState(n.Node)
+	outside, err1 := os.Stat(state)
+	inside, err2 := os.Stat(filepath.Join("/proc", strconv.Itoa(n.InitPID), "root", state))
+	if err := errors.Join(err1, err2); err != nil || !os.SameFile(outside, inside) {
+		t.Errorf("the node does not have the host's %s: %v", state, err)
+	}
+}
+
 func TestSideBySide(t *testing.T) {
 	a, b := newLab(t, 1, 1), newLab(t, 2, 0)
 	a.boot()

@@ -47,6 +47,7 @@ type nodeConfig struct {
 	Known   []netip.Addr `json:"known,omitempty"` // of nodes 0, 1, ..., whose hardware addresses are never asked for
 	Daemon  []string     `json:"daemon"`          // complete but for --session
 	TmpDir  string       `json:"tmp_dir"`
+	State   string       `json:"state"`   // the node's state directory
 	Session uint64       `json:"session"` // of the first daemon
 }
 

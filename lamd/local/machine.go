@@ -159,6 +159,7 @@ func (m *machine) connect(ctx context.Context, boot job.Boot, cfg, reports *os.F
 		Known:   known(m.h.cfg.Subnet, len(m.h.machines)),
 		Daemon:  m.daemonArgs(n, boot),
 		TmpDir:  m.h.cfg.NodeTmp(m.id),
+		State:   m.h.cfg.NodeState(m.id),
 		Session: 1,
 	})
 	if err != nil {

@@ -64,7 +64,7 @@ func (n *nodeInit) setUp() error {
 		return fmt.Errorf("set hostname: %w", err)
 	}
 	warn := func(what string, err error) { n.log.Warn().Err(err).Msgf("node without %s", what) }
-	if err := privateMounts(warn); err != nil {
+	if err := privateMounts(n.cfg.State, warn); err != nil {
 		return err
 	}
 	if err := configureNodeNet(n.cfg.Addr, n.cfg.Known); err != nil {

@@ -24,7 +24,10 @@ func (l *losses) add(rank job.Rank, err error) {
 		l.ranks = append(l.ranks, rank)
 		slices.Sort(l.ranks)
 	}
-	l.errs = append(l.errs, fmt.Errorf("rank %d: %w", rank, err))
+	err = fmt.Errorf("rank %d: %w", rank, err)
+	if !slices.ContainsFunc(l.errs, func(known error) bool { return known.Error() == err.Error() }) {
+		l.errs = append(l.errs, err)
+	}
 }
 
 // all marks every rank of snap as lost, unless it already is.
