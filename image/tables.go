@@ -22,6 +22,9 @@ type tables struct {
 	OptionsOf []int `json:"options_of,omitempty"`
 }
 
+// mostOptions bounds an entry of tables.Options, and with it the memory that a manifest takes for each of its bytes.
+const mostOptions = 256
+
 // tabulate returns a copy of m without what the tables have.
 func tabulate(m *Manifest) (*Manifest, *tables) {
 	c, t := *m, &tables{}
@@ -72,7 +75,7 @@ func (t *tables) options(o map[string]int) int {
 	return len(t.Options) - 1
 }
 
-// expand reverses tabulate in place; connections with equal options share one map. t is nil in the images of releases up to c984175b.
+// expand reverses tabulate in place. t is nil in the images of releases up to c984175b.
 func (t *tables) expand(m *Manifest) error {
 	if t == nil {
 		return nil
@@ -93,10 +96,10 @@ func (t *tables) expand(m *Manifest) error {
 		if end == nil {
 			continue
 		}
-		if len(left) == 0 || left[0] < 0 || left[0] >= len(t.Options) {
+		if len(left) == 0 || left[0] < 0 || left[0] >= len(t.Options) || len(t.Options[left[0]]) > mostOptions {
 			return damaged
 		}
-		end.Options, left = t.Options[left[0]], left[1:]
+		end.Options, left = maps.Clone(t.Options[left[0]]), left[1:]
 	}
 	if len(left) > 0 {
 		return damaged
