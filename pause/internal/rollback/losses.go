@@ -24,10 +24,7 @@ func (l *losses) add(rank job.Rank, err error) {
 		l.ranks = append(l.ranks, rank)
 		slices.Sort(l.ranks)
 	}
-	err = fmt.Errorf("rank %d: %w", rank, err)
-	if !slices.ContainsFunc(l.errs, func(known error) bool { return known.Error() == err.Error() }) {
-		l.errs = append(l.errs, err)
-	}
+	l.errs = append(l.errs, fmt.Errorf("rank %d: %w", rank, err))
 }
 
 // all marks every rank of snap as lost, unless it already is.
