@@ -1,10 +1,12 @@
 package proc
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"os"
 
 	"golang.org/x/sys/unix"
 
@@ -141,16 +143,18 @@ func (f *Frozen) peekQueue(ctx context.Context, id, n, size int) ([]image.SysVMe
 }
 
 // numbered makes an object with the number id, which the kernel has to be told
-// first. Source: proc_sys_kernel(5), shm_next_id.
+// first. Older kernels let only root do so; the first objects of a namespace get their numbers
+// all the same. Source: proc_sys_kernel(5), shm_next_id.
 func (f *Frozen) numbered(ctx context.Context, file string, id int, get func(b *Batch) *Call, remove func(context.Context, int) error) error {
-	if err := f.setNextIPC(ctx, file, id); err != nil {
-		return err
+	denied := f.setNextIPC(ctx, file, id)
+	if denied != nil && !errors.Is(denied, os.ErrPermission) {
+		return denied
 	}
 	b := f.Batch(f.Leader())
 	made := get(b)
 	err := b.Run(ctx)
 	if err == nil && made.Ret != int64(id) {
-		err = fmt.Errorf("it got the number %d, want %d: %w", made.Ret, id, unix.EEXIST)
+		err = fmt.Errorf("it got the number %d, want %d: %w", made.Ret, id, cmp.Or(denied, error(unix.EEXIST)))
 	}
 	switch {
 	case err != nil && !made.Done: // it may or may not have been made; no other object has the id
