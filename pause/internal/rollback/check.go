@@ -43,11 +43,7 @@ func (rb *Rollback) checkBack(ctx context.Context) error {
 	if len(rb.lost.ranks) == 0 {
 		return nil
 	}
-	no := &tree.Refusal{}
-	for _, why := range rb.lost.errs {
-		no.Obstacles = append(no.Obstacles, why.Error())
-	}
-	return errors.Join(rb.lost.err(), no, err)
+	return errors.Join(rb.lost.refusal(), err)
 }
 
 // hasContainers reports whether the epoch has containers, or a later one would leave the server of its image behind.

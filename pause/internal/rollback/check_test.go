@@ -1,6 +1,7 @@
 package rollback
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/object"
 	"github.com/lampause/lampause/pause/internal/snapshot"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // TestMappedAndNotListed: when the descriptors of a process cannot be listed, that is the reason
@@ -23,5 +25,18 @@ func TestMappedAndNotListed(t *testing.T) {
 	checkMapped(snap, lost)
 	if err := lost.err(); err == nil || strings.Contains(err.Error(), "has closed") || !strings.Contains(err.Error(), "descriptors cannot be read") {
 		t.Error(err)
+	}
+}
+
+func TestRefusalGivesEachReasonOnce(t *testing.T) {
+	lost := &losses{}
+	lost.add(0, errors.New("first"))
+	lost.add(1, errors.New("second"))
+	err := lost.refusal()
+	if want := ErrLost.Error() + "\nrank 0: first\nrank 1: second"; err.Error() != want {
+		t.Errorf("got %q, want %q", err, want)
+	}
+	if no := new(tree.Refusal); !errors.Is(err, ErrLost) || !errors.As(err, &no) || len(no.Obstacles) != 2 {
+		t.Errorf("not a refusal of two lost ranks: %#v", err)
 	}
 }

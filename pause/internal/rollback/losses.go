@@ -8,6 +8,7 @@ import (
 
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/snapshot"
+	"github.com/lampause/lampause/pause/internal/tree"
 )
 
 // losses collects the ranks that could not be put back.
@@ -47,6 +48,15 @@ func (l *losses) err() error {
 		return nil
 	}
 	return errors.Join(append([]error{ErrLost}, l.errs...)...)
+}
+
+// refusal is err for lost ranks whose processes are untouched: it also wraps a *tree.Refusal with the same reasons.
+func (l *losses) refusal() error {
+	no := &tree.Refusal{}
+	for _, why := range l.errs {
+		no.Obstacles = append(no.Obstacles, why.Error())
+	}
+	return fmt.Errorf("%w%.0w", l.err(), no) // no precision: its text would repeat the first reason
 }
 
 // each runs fn for all processes of snap at the same time, and adds the ranks for which it fails.
