@@ -136,7 +136,7 @@ func startOnce(s Spec, fds []int, traced tracing) (pid, pidfd int, err error) {
 	defer undo()
 	defer suspendGC()()
 	if s.PID > 1 {
-		if err := os.WriteFile("/proc/sys/kernel/ns_last_pid", []byte(strconv.Itoa(s.PID-1)), 0); err != nil {
+		if err := setNextPID(s.PID); err != nil {
 			return 0, -1, fmt.Errorf("choose process number: %w", err)
 		}
 	}
@@ -153,6 +153,16 @@ func startOnce(s Spec, fds []int, traced tracing) (pid, pidfd int, err error) {
 		return 0, -1, errors.Join(fmt.Errorf("start: release %d: %w", pid, err), discard(pid, pidfd))
 	}
 	return pid, pidfd, nil
+}
+
+// setNextPID makes pid the next id that our pid namespace gives out, if it is free.
+func setNextPID(pid int) error {
+	file, err := kernel.OpenLastPID()
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteAt([]byte(strconv.Itoa(pid-1)), 0)
+	return errors.Join(err, file.Close())
 }
 
 // release detaches from a new process.

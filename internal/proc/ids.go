@@ -99,13 +99,21 @@ func withNextPID(ctx context.Context, chooser *Frozen, id int, create func() err
 
 // swapLastPID has f replace the id that its namespace has given out last, and returns the old one once that is known.
 func swapLastPID(ctx context.Context, f *Frozen, id string) (old string, err error) {
-	const file, room = "/proc/sys/kernel/ns_last_pid", 16
-	b := f.Batch(f.Leader())
-	open := b.Call(unix.SYS_OPENAT, ^uint64(99), b.String(file), unix.O_RDWR|unix.O_CLOEXEC, 0)
-	if err := b.Run(ctx); err != nil {
-		return "", fmt.Errorf("%s: %w", file, err)
+	const room = 16
+	file, err := kernel.OpenLastPID()
+	if errors.Is(err, unix.EROFS) { // a container protects our /proc/sys, but not that of a sandbox
+		file, err = os.OpenFile(procfs.Path(f.PID, "root"+kernel.LastPIDPath), os.O_RDWR, 0)
 	}
-	fd, at := uint64(open.Ret), b.Alloc(room) //nolint:gosec // a descriptor
+	if err != nil {
+		return "", err
+	}
+	defer file.Close()
+	theirs, err := f.Receive(ctx, []int{int(file.Fd())})
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", kernel.LastPIDPath, err)
+	}
+	b := f.Batch(f.Leader())
+	fd, at := uint64(theirs[0]), b.Alloc(room) //nolint:gosec // a descriptor
 	read := b.Call(unix.SYS_PREAD64, fd, at, room, 0)
 	write := b.Call(unix.SYS_PWRITE64, fd, b.String(id), uint64(len(id)), 0)
 	b.Call(unix.SYS_CLOSE, fd)

@@ -12,15 +12,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Command is the argument with which a program must call Main.
 const Command = "unmapped"
 
-// socketEnv has the number and the inode of the inherited socket. A process that got the variable without the
-// socket can tell.
-const socketEnv = "LAMPAUSE_UNMAPPED"
+// socketEnv names the inherited socket.
+const socketEnv kernel.FileVariable = "LAMPAUSE_UNMAPPED"
 
 // Start starts program as a server, and returns its socket. It ends when all copies of that are closed.
 func Start(ctx context.Context, program string, log *os.File) (*os.File, error) {
@@ -54,13 +54,7 @@ func StartHere() (*os.File, error) {
 }
 
 // Pass makes cmd inherit the socket of a server, unless that is nil. Call it after setting Env and ExtraFiles.
-func Pass(cmd *exec.Cmd, socket *os.File) {
-	var st unix.Stat_t
-	if socket != nil && unix.Fstat(int(socket.Fd()), &st) == nil {
-		cmd.Env = append(cmd.Environ(), fmt.Sprintf("%s=%d:%d", socketEnv, 3+len(cmd.ExtraFiles), st.Ino))
-		cmd.ExtraFiles = append(cmd.ExtraFiles, socket)
-	}
-}
+func Pass(cmd *exec.Cmd, socket *os.File) { socketEnv.Pass(cmd, socket) }
 
 // Inherited returns a copy of the socket that this process has inherited, or nil. The caller closes it.
 func Inherited() *os.File {
@@ -81,12 +75,7 @@ func Served() bool {
 	return ok
 }
 
-func inherited() (fd int, ok bool) {
-	var inode uint64
-	var st unix.Stat_t
-	_, err := fmt.Sscanf(os.Getenv(socketEnv), "%d:%d", &fd, &inode)
-	return fd, err == nil && unix.Fstat(fd, &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFSOCK && st.Ino == inode
-}
+func inherited() (fd int, ok bool) { return socketEnv.Find(unix.S_IFSOCK) }
 
 func socketPair(kind int) (a, b *os.File, err error) {
 	pair, err := unix.Socketpair(unix.AF_UNIX, kind|unix.SOCK_CLOEXEC, 0)

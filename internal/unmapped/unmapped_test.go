@@ -74,7 +74,7 @@ func inherit(t *testing.T, socket *os.File) {
 	var cmd exec.Cmd
 	Pass(&cmd, socket)
 	_, inode, _ := strings.Cut(cmd.Env[len(cmd.Env)-1], ":")
-	t.Setenv(socketEnv, fmt.Sprintf("%d:%s", socket.Fd(), inode))
+	t.Setenv(string(socketEnv), fmt.Sprintf("%d:%s", socket.Fd(), inode))
 }
 
 func TestServer(t *testing.T) {

@@ -52,7 +52,7 @@ func layers() []struct {
 		{"internal/kernel", nil, "raw calls know nothing of us"},
 		{"internal/pid1", []string{"internal/kernel"}, "what the inits share knows nothing of us"},
 		{"internal/netcall", []string{"internal/kernel"}, "what pod-init asks of its supervisor"},
-		{"internal/unmapped", []string{"internal/kernel/procfs"}, "ids that a user namespace hides"},
+		{"internal/unmapped", []string{"internal/kernel"}, "ids that a user namespace hides"},
 		{"internal/paths", []string{"job", "internal/podapi", "internal/control"}, "knows the names of sockets"},
 		{"internal/private", []string{"job", "internal/apierror", "internal/hostfile", "internal/paths"}, "what mpirun asks of lam"},
 		{"internal/usertext", nil, "a leaf"},
@@ -128,7 +128,7 @@ func layers() []struct {
 		{"internal/check/progtest", []string{"internal/host/companion", "internal/mpilib/mpich"}, "programs for tests"},
 		{"internal/check/slurmtest", []string{"internal/check"}, "a batch system for tests"},
 		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},
-		{"internal/doctor", []string{"job", "internal/stream", "internal/cpus", "internal/host/companion", "internal/kernel", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/paths", "internal/host/version", "lamd/nodelink"}, "tries what a machine can do"},
+		{"internal/doctor", []string{"job", "internal/engine/sandbox", "internal/pid1", "internal/proc", "internal/stream", "internal/cpus", "internal/host/companion", "internal/kernel", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/paths", "internal/host/version", "lamd/nodelink"}, "tries what a machine can do"},
 		{"lamd", slices.Concat(siblings(), []string{
 			"internal/scratchdir", "internal/state/scratch", "internal/state/bulk", "internal/state/helper", "internal/unmapped",
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/doctor", "internal/engine",

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/internal/wait"
@@ -108,6 +109,7 @@ func Launch(ctx context.Context, cfg Config) (*Sandbox, error) {
 	// Init hides rseq(2) on old kernels. In a build with cgo, glibc would abort at its next thread.
 	cfg.Cmd.Env = append(cfg.Cmd.Environ(), "GLIBC_TUNABLES=glibc.pthread.rseq=0")
 	unmapped.Pass(cfg.Cmd, server)
+	defer kernel.PassLastPID(cfg.Cmd)()
 	in := &Sandbox{
 		Client: pid1.NewClient(pair[0]), killLimit: cmp.Or(cfg.KillLimit, waitLimit), reaped: make(chan struct{}),
 		exits: exits{forward: cfg.Exits, status: map[int]unix.WaitStatus{}, changed: make(chan struct{})},

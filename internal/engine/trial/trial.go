@@ -25,6 +25,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/sandbox"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 )
@@ -108,6 +109,7 @@ func run(ctx context.Context, o order, img *image.Reader) (v verdict, err error)
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", o.Command...)
 	cmd.Dir, cmd.Env = o.Image, append(os.Environ(), "TMPDIR=/tmp")
 	cmd.Stdin, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = bytes.NewReader(input), &stderr, o.attributes(), time.Second
+	defer kernel.PassLastPID(cmd)()
 	runtime.LockOSThread() // the death signal comes when the parent thread ends
 	defer runtime.UnlockOSThread()
 	output, err := cmd.Output()
