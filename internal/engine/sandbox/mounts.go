@@ -16,7 +16,7 @@ import (
 
 // mount builds the file tree of the sandbox.
 func (s *Spec) mount() (err error) {
-	if err := OwnProc(); err != nil {
+	if err := s.mountProc(); err != nil {
 		return err
 	}
 	if unmapped.Served() {
@@ -81,12 +81,14 @@ func hide(dirs []string) error {
 
 func canList(dir string) bool { return unix.Access(dir, unix.R_OK|unix.X_OK) == nil }
 
+const procFlags = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
+
 // OwnProc gives the new mount namespace of this process the /proc of its pid namespace.
 func OwnProc() error {
 	if err := kernel.FollowMounts(); err != nil {
 		return err
 	}
-	if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
+	if err := unix.Mount("proc", "/proc", "proc", procFlags, ""); err != nil {
 		return fmt.Errorf("mount /proc (is the node's /proc partly covered?): %w", err)
 	}
 	return nil
