@@ -198,13 +198,11 @@ func finishLayout(ctx context.Context, f *proc.Frozen, want *image.Process) erro
 	if err := makeAIO(ctx, f, want); err != nil {
 		return err
 	}
-	// Where heap, stack and arguments are. Source: PR_SET_MM_MAP(2const).
-	mm := want.MM
-	b := f.Batch(f.Leader())
-	b.Call(unix.SYS_PRCTL, unix.PR_SET_MM, unix.PR_SET_MM_MAP, b.Words(
-		mm.StartCode, mm.EndCode, mm.StartData, mm.EndData, mm.StartBrk, mm.Brk, mm.StartStack,
-		mm.ArgStart, mm.ArgEnd, mm.EnvStart, mm.EnvEnd, b.Bytes(mm.Auxv), uint64(len(mm.Auxv))|0xffffffff<<32), 104, 0)
-	if err := b.Run(ctx); err != nil {
+	err := setMM(ctx, f, want.MM)
+	if errors.Is(err, unix.EINVAL) {
+		err = setMM(ctx, f, withDataBelowHeap(want.MM))
+	}
+	if err != nil {
 		return err
 	}
 	live, err := f.Maps()
@@ -212,6 +210,25 @@ func finishLayout(ctx context.Context, f *proc.Frozen, want *image.Process) erro
 		return err
 	}
 	return compareMaps(numbered(want.Maps, live), live)
+}
+
+// setMM tells the kernel where heap, stack and arguments are. Source: PR_SET_MM_MAP(2const).
+func setMM(ctx context.Context, f *proc.Frozen, mm image.MM) error {
+	b := f.Batch(f.Leader())
+	b.Call(unix.SYS_PRCTL, unix.PR_SET_MM, unix.PR_SET_MM_MAP, b.Words(
+		mm.StartCode, mm.EndCode, mm.StartData, mm.EndData, mm.StartBrk, mm.Brk, mm.StartStack,
+		mm.ArgStart, mm.ArgEnd, mm.EnvStart, mm.EnvEnd, b.Bytes(mm.Auxv), uint64(len(mm.Auxv))|0xffffffff<<32), 104, 0)
+	return b.Run(ctx)
+}
+
+// withDataBelowHeap returns mm with a data segment that the kernels of RHEL 8 and 9 accept: one that is not empty, and
+// ends below the heap. A static PIE, and a program that was started as "ld.so PROGRAM", have their data above. The
+// segment's length counts for RLIMIT_DATA; its address only shows in /proc/PID/stat.
+func withDataBelowHeap(mm image.MM) image.MM {
+	length := max(mm.EndData-mm.StartData, 1)
+	mm.EndData = min(mm.EndData, mm.StartBrk-1)
+	mm.StartData = mm.EndData - length
+	return mm
 }
 
 // numbered returns maps with the numbers that their files have on this machine.
