@@ -30,7 +30,7 @@ type aioRing struct {
 	kernel.Range
 
 	cpus  int    // how many the kernel provides for
-	ready uint64 // the process' descriptor that probes poll
+	file  uint64 // the process' descriptor from which probes read no bytes
 	probe uint64 // address of the probe's request, which its events carry
 	taken []byte // the program's events that we have taken out of the ring
 }
@@ -98,13 +98,13 @@ func (r *aioRing) withProbes(ctx context.Context, fn func() error) (err error) {
 		return err
 	}
 	b := r.f.Batch(r.f.Leader())
-	fd := b.Call(unix.SYS_EVENTFD2, 1, unix.EFD_CLOEXEC)
+	fd := b.Call(unix.SYS_MEMFD_CREATE, b.String("probe"), unix.MFD_CLOEXEC)
 	if err := b.Run(ctx); err != nil {
 		return err
 	}
-	r.ready = uint64(fd.Ret)
+	r.file = uint64(fd.Ret)
 	err = fn()
-	return errors.Join(err, r.f.Inject(context.WithoutCancel(ctx), unix.SYS_CLOSE, r.ready))
+	return errors.Join(err, r.f.Inject(context.WithoutCancel(ctx), unix.SYS_CLOSE, r.file))
 }
 
 // submit submits n probes, or as many as the context admits. The kernel hands out free slots to
@@ -127,9 +127,9 @@ func (r *aioRing) submit(ctx context.Context, n int) (done int, err error) {
 
 // submitOn is submit on one processor; -1 stands for the one that the thread is on.
 func (r *aioRing) submitOn(ctx context.Context, cpu, n int) (done int, err error) {
-	const poll, perCall = 5, 1024 // IOCB_CMD_POLL
+	const pread, perCall = 0, 1024 // IOCB_CMD_PREAD; RHEL 8 has no IOCB_CMD_POLL
 	b := r.f.Batch(r.f.Leader())
-	r.probe = b.Words(0, 0, poll|r.ready<<32, unix.POLLIN, 0, 0, 0, 0) // struct iocb
+	r.probe = b.Words(0, 0, pread|r.file<<32, 0, 0, 0, 0, 0) // struct iocb
 	list := b.Words(slices.Repeat([]uint64{r.probe}, min(n, perCall))...)
 	pin := &proc.Call{}
 	if cpu >= 0 {
