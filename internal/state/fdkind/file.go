@@ -42,23 +42,28 @@ func (d *Description) Writable() bool {
 		o.Format() == unix.S_IFREG && (o.Stat.Nlink > 0 || !strings.HasSuffix(o.Link, DeletedSuffix)) && !InShm(o.Link) && !image.ContainerOnly(o.Link)
 }
 
-// Lease returns the lease of a descriptor, nil for none. Of one that yields to a writer the kernel
-// does not tell the kind; only a description that cannot write can have had one for reading.
-func (o *Descriptor) Lease() *image.Lease {
+// ReadLease sets o.Lease. Of a lease that yields to a writer the kernel does not tell the kind; only a description
+// that cannot write can have had one for reading.
+//
+// Expected errors: those of o.Dup.
+func (o *Descriptor) ReadLease() error {
 	for _, line := range o.Info.Locks {
 		f := strings.Fields(line)
 		if len(f) < 4 || f[1] != "LEASE" {
 			continue
 		}
 		l := &image.Lease{FD: o.Num, Path: o.Link, Size: o.Stat.Size, MtimeNS: o.Stat.Mtim.Nano(), Write: f[3] == "WRITE"}
-		switch {
-		case f[2] == "ACTIVE":
-		case f[3] == "READ":
-			l.Write, l.Yields = true, image.ToReader
-		default:
-			l.Write, l.Yields = o.Info.Flags&unix.O_ACCMODE != unix.O_RDONLY, image.ToWriter
+		if o.Lease = l; f[2] == "ACTIVE" {
+			return nil
 		}
-		return l
+		// F_GETLEASE answers what the lease has to become. In /proc, RHEL 8 shows READ whatever that is.
+		return o.withDup(func(fd int) error {
+			target, err := unix.FcntlInt(uintptr(fd), unix.F_GETLEASE, 0)
+			if l.Write, l.Yields = true, image.ToReader; target == unix.F_UNLCK {
+				l.Write, l.Yields = o.Info.Flags&unix.O_ACCMODE != unix.O_RDONLY, image.ToWriter
+			}
+			return err
+		})
 	}
 	return nil
 }
@@ -66,7 +71,7 @@ func (o *Descriptor) Lease() *image.Lease {
 // Exclusive reports whether the description has a lease that forbids us to open its file: we would
 // break it, or wait for its holder.
 func (d *Description) Exclusive() bool {
-	l := d.Holders[0].Lease()
+	l := d.Holders[0].Lease
 	return l != nil && !l.Plain()
 }
 

@@ -43,6 +43,7 @@ type Descriptor struct {
 	Info  *procfs.FDInfo
 	Stat  unix.Stat_t
 	Locks []procfs.Lock
+	Lease *image.Lease // nil: none
 	ID    Identity
 	Desc  int // 1-based, into Inventory.Descs
 

@@ -11,7 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -32,7 +34,7 @@ func (t *Table) ExclusiveFiles() map[fdkind.FileKey]bool {
 func (t *Table) checkLease(d *fdkind.Description) error {
 	var why string
 	o := d.Holders[0]
-	switch l := o.Lease(); {
+	switch l := o.Lease; {
 	case slices.ContainsFunc(o.Info.Locks, func(line string) bool { return strings.Contains(line, " DELEG ") }):
 		why = "that is a delegation (F_SETDELEG)"
 	case l == nil:
@@ -80,7 +82,7 @@ func (t *Table) needsOpening(d *fdkind.Description) (bool, error) {
 // leases returns the file leases among the descriptors of a process. A shared lease is assigned to its first holder.
 func (t *Table) leases(files []*fdkind.Descriptor) (list []image.Lease) {
 	for _, o := range files {
-		if l := o.Lease(); l != nil && t.Descs[o.Desc-1].Holders[0] == o {
+		if l := o.Lease; l != nil && t.Descs[o.Desc-1].Holders[0] == o {
 			list = append(list, *l)
 		}
 	}
@@ -94,7 +96,7 @@ func checkLeases(e *fdkind.Epoch) error {
 	obs := &tree.Obstacles{Retry: true}
 	for _, q := range e.Procs {
 		for _, then := range q.Image.Leases {
-			wanted, err := leaseWanted(q.PID, &then)
+			wanted, err := leaseWanted(q, &then)
 			if err != nil && !errors.Is(err, os.ErrNotExist) { // closed since
 				return fmt.Errorf("lease of %s: %w", then.Path, err)
 			}
@@ -107,19 +109,23 @@ func checkLeases(e *fdkind.Epoch) error {
 }
 
 // leaseWanted reports whether a lease of the epoch is being broken anew, or somebody waits for it.
-func leaseWanted(pid int, then *image.Lease) (bool, error) {
-	info, err := procfs.ReadFDInfo(pid, then.FD)
+func leaseWanted(q *fdkind.Process, then *image.Lease) (bool, error) {
+	info, err := procfs.ReadFDInfo(q.PID, then.FD)
 	if err != nil {
 		return false, err
 	}
-	now := (&fdkind.Descriptor{Info: info}).Lease()
+	o := &fdkind.Descriptor{Info: info, Dup: func() (int, error) { return proc.Dup(kernel.New(nil), q.PID, q.Frozen, then.FD) }}
+	if err := o.ReadLease(); err != nil {
+		return false, err
+	}
+	now := o.Lease
 	if now == nil || now.Yields == "" {
 		return false, nil
 	}
 	if now.Yields != then.Yields {
 		return true, nil
 	}
-	file, err := LeadsTo(pid, then.FD)
+	file, err := LeadsTo(q.PID, then.FD)
 	if err != nil {
 		return false, err
 	}
@@ -132,7 +138,7 @@ func leaseWanted(pid int, then *image.Lease) (bool, error) {
 func (t *Table) EndLeases() error {
 	for _, d := range t.Descs {
 		o := d.Holders[0]
-		if o.Lease() == nil {
+		if o.Lease == nil {
 			continue
 		}
 		err := d.WithDup(func(fd int) error {

@@ -194,7 +194,7 @@ func (t *Table) add(o *fdkind.Descriptor) {
 
 // join finds the description of a descriptor.
 func (t *Table) join(o *fdkind.Descriptor) (err error) {
-	if err := t.Identify(o); err != nil {
+	if err := errors.Join(t.Identify(o), o.ReadLease()); err != nil {
 		return err
 	}
 	if o.Locks, err = fdkind.HeldLocks(o.Info); err != nil {
