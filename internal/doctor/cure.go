@@ -30,7 +30,7 @@ func explains(r Result, verdict string) bool {
 		return verdict == Files
 	case checkTracking:
 		return verdict == Incremental
-	case checkKernel, checkUserns, checkPIDns, checkMountns, checkIPCns, checkMounts, checkTrace, checkPIDs, checkUnix:
+	case checkKernel, checkUserns, checkPIDns, checkMountns, checkIPCns, checkJob, checkMounts, checkTrace, checkPIDs, checkUnix:
 		return verdict == OneNode || verdict == SeveralNodes
 	}
 	return verdict == SeveralNodes && r.Status == Missing

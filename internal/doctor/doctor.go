@@ -3,7 +3,8 @@
 // what is missing.
 //
 // Kernel features are tried, not guessed from versions, in the very nesting in
-// which they are used later. Run re-executes the program as stage "cluster" in
+// which they are used later, and by the engine's own code. Run starts the
+// sandbox of a job on one node. Then it re-executes the program as stage "cluster" in
 // the namespaces of a local cluster's holder (U), which starts stage
 // "supervisor" in those of a pod supervisor (S), which starts stage "pod" in
 // those of a pod (R). Each stage prints its results as JSON lines. Nothing is
@@ -71,8 +72,8 @@ func Run(ctx context.Context, c Config) []Result {
 	defer cancel()
 	kinds := namespaces()
 	all := append(features(), kinds...)
-	if kinds[0].Status == OK {
-		all = append(all, c.runStage(ctx, stageTrace, checkTrace, 0)...)
+	if Cure(all, OneNode) == "" { // else a job cannot start, for a reason that is known
+		all = append(all, c.tryEngine(ctx)...)
 	}
 	if Healthy(kinds) && !UsesHostNetwork(kinds) {
 		all = append(all, c.stages(ctx)...)

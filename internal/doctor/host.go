@@ -7,14 +7,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/mpilib/mpich"
@@ -27,46 +24,6 @@ const (
 	leastDisk   = 2 * gib
 	leastFiles  = 1024
 )
-
-// traceChild stops a child as a checkpoint does, takes a descriptor of it, and
-// lets it go.
-func traceChild(ctx context.Context, sys *kernel.Sys) error {
-	runtime.LockOSThread() // ptrace belongs to a thread
-	defer runtime.UnlockOSThread()
-	r, w, err := os.Pipe()
-	if err != nil {
-		return err
-	}
-	defer func() { _, _ = r.Close(), w.Close() }()
-	cmd := exec.CommandContext(ctx, "/bin/cat")
-	cmd.Stdin = r // it waits
-	if err := cmd.Start(); err != nil {
-		return fmt.Errorf("start a child: %w", err)
-	}
-	pid := cmd.Process.Pid
-	defer func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	}()
-	if err := sys.Seize(pid, 0); err != nil {
-		return err
-	}
-	if err := sys.Interrupt(pid); err != nil {
-		return err
-	}
-	if _, err := sys.WaitStop(pid, time.Now().Add(5*time.Second)); err != nil {
-		return err
-	}
-	defer func() { _ = sys.Detach(pid, 0) }()
-	if !kernel.Pidfd.Available() { // a tracer makes the child send it
-		return nil
-	}
-	fd, err := sys.DupFrom(pid, 0)
-	if err != nil {
-		return err
-	}
-	return unix.Close(fd)
-}
 
 // programs looks for what users bring: an MPI and a compiler.
 func programs(ctx context.Context) []Result {

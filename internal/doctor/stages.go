@@ -8,17 +8,18 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 )
 
 // Names of the stages.
 const (
-	stageTrace      = "trace"
+	stageInit       = "init"
 	stageCluster    = "cluster"
 	stageSupervisor = "supervisor"
 	stagePod        = "pod"
@@ -27,6 +28,7 @@ const (
 // Checks of the stages.
 const (
 	checkUserns = "user namespaces"
+	checkJob    = "namespaces of a job"
 	checkNode   = "namespaces of a node"
 	checkTrace  = "ptrace and pidfd_getfd"
 	checkMounts = "own /proc and /dev/shm"
@@ -45,6 +47,7 @@ const (
 const (
 	cureUserns = "root: sysctl user.max_user_namespaces=65536; on Debian and Ubuntu also kernel.unprivileged_userns_clone=1; inside a container: run it with user namespaces allowed, or boot as root"
 	cureTrace  = "root: set kernel.yama.ptrace_scope to 2 or less (from 3 that takes a reboot); a container needs a seccomp profile that allows ptrace"
+	curePIDs   = "RHEL 8.10, or Linux 5.9 or later with CONFIG_CHECKPOINT_RESTORE; in a container, one that shows the /proc of the node"
 	cureLink   = "root: modprobe macvlan veth (CONFIG_MACVLAN, CONFIG_VETH)"
 	cureVxlan  = "root: modprobe vxlan veth (CONFIG_VXLAN, CONFIG_VETH)"
 	cureTap    = "root: modprobe tun; chmod 666 /dev/net/tun, which is the default of udev"
@@ -90,15 +93,14 @@ func (c Config) RunStage(ctx context.Context, name string, in io.Reader, out io.
 	defer cancel()
 	s := stage{c: c, enc: json.NewEncoder(out), in: in, out: out}
 	switch name {
-	case stageTrace: // programs are traced in a user namespace, which Yama's scope 2 allows
-		s.say(result(checkTrace, traceChild(ctx, kernel.New(nil)), "granted in a user namespace", Missing, cureTrace).
-			asking("allow ptrace (the sysctl kernel.yama.ptrace_scope=1 takes a reboot)"))
+	case stageInit:
+		return sandbox.Serve(ctx)
 	case stageCluster:
 		s.cluster(ctx)
 	case stageSupervisor:
 		s.supervisor(ctx)
 	case stagePod:
-		s.pod(ctx)
+		s.say(fabric(ctx))
 	default:
 		return fmt.Errorf("unknown stage %q", name)
 	}
@@ -122,17 +124,11 @@ func (s *stage) say(r Result) {
 
 // cluster tries what the holder, a node-init and lamd do.
 func (s *stage) cluster(ctx context.Context) {
-	const flags = unix.MS_NOSUID | unix.MS_NODEV
-	err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, "")
-	if err == nil {
-		err = unix.Mount("proc", "/proc", "proc", flags|unix.MS_NOEXEC, "")
+	if err := sandbox.OwnProc(); err != nil {
+		s.say(result(checkNode, err, "", Missing, cureMounts))
+		return
 	}
-	if err == nil {
-		err = unix.Mount("shm", "/dev/shm", "tmpfs", flags, "mode=1777")
-	}
-	s.say(result(checkMounts, err, "mounted", Missing, cureMounts))
-	err = unix.Mount("sysfs", "/sys", "sysfs", flags|unix.MS_NOEXEC|unix.MS_RDONLY, "")
-	s.say(result(checkSys, err, "mounted", Warn, "without it MPI sees the host's names of network links; works where the host has an eth0"))
+	s.say(result(checkSys, filesys.MountSysfs(), "mounted", Warn, "without it MPI sees the host's names of network links; works where the host has an eth0"))
 	s.startSupervisor(ctx)
 }
 
@@ -163,9 +159,7 @@ func (s *stage) supervisor(ctx context.Context) {
 	s.say(result(checkRepair, repair(sys), "granted in the pod's own network namespace", Missing, "a kernel with CONFIG_CHECKPOINT_RESTORE"))
 	s.say(result(checkKill, destroy(sys), "granted", Missing, "a kernel with CONFIG_INET_DIAG_DESTROY; root: modprobe inet_diag tcp_diag"))
 	s.say(result(checkUnix, describe(sys), "told", Missing, "a kernel with CONFIG_UNIX_DIAG, without which only one rank per node can be checkpointed; root: modprobe unix_diag"))
-	cmd := s.c.command(ctx, stagePod, unix.CLONE_NEWUSER|unix.CLONE_NEWPID|unix.CLONE_NEWNS|unix.CLONE_NEWIPC|unix.CLONE_NEWUTS, 0, 0)
-	cmd.Stdout, cmd.Stderr = s.out, os.Stderr
-	if err := cmd.Run(); err != nil {
+	if err := s.startPod(ctx); err != nil {
 		s.say(result("namespaces of a pod", err, "", Missing, cureUserns))
 	}
 }
@@ -203,33 +197,4 @@ func describe(sys *kernel.Sys) error {
 	}
 	_, err = sys.UnixSocket(st.Ino)
 	return err
-}
-
-// pod tries what a pod-init does to start ranks.
-func (s *stage) pod(ctx context.Context) {
-	s.say(result(checkPIDs, choosePID(ctx, s.c.Stage("none")), "a process got the id it was to have", Missing,
-		"Linux 5.9 or later with CONFIG_CHECKPOINT_RESTORE"))
-	s.say(fabric(ctx))
-}
-
-// choosePID starts a process under a process id chosen before. argv is a
-// program that ends soon.
-func choosePID(ctx context.Context, argv []string) error {
-	const want = 31000
-	if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
-		return fmt.Errorf("mount /proc: %w", err)
-	}
-	if err := os.WriteFile("/proc/sys/kernel/ns_last_pid", []byte(strconv.Itoa(want-1)), 0); err != nil {
-		return err
-	}
-	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	got := cmd.Process.Pid
-	_ = cmd.Wait() // it complains about its stage
-	if got < want || got > want+100 {
-		return fmt.Errorf("asked for %d, got %d", want, got)
-	}
-	return nil
 }
