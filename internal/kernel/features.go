@@ -65,7 +65,7 @@ var features = []FeatureInfo{
 	{Collapse, "MADV_COLLAPSE", "6.1", Optional, "huge pages that a checkpoint splits return only as fast as khugepaged works", cached(probeCollapse)},
 	{TimeNamespaceAtExec, "entering a time namespace at exec", "6.2", Optional, "nothing is lost: restored processes enter it at fork", cached(probeTimeNamespaceAtExec)},
 	{MemfdExec, "MFD_EXEC", "6.3", Optional, "nothing is lost", cached(probeMemfdExec)},
-	{LocalPortRange, "IP_LOCAL_PORT_RANGE", "6.3", Optional, "restored connections get their ports by bind", cached(probeLocalPortRange)},
+	{LocalPortRange, "IP_LOCAL_PORT_RANGE", "6.3", Optional, "a job on one node that resumes there waits up to a minute for the port of a connection that it has closed since", cached(probeLocalPortRange)},
 	{MembarrierRegistrations, "MEMBARRIER_CMD_GET_REGISTRATIONS", "6.3", Optional, "registrations are found by trying the barriers; the one for global barriers is lost at a restart", cached(probeMembarrierRegistrations)},
 	{EventfdSemaphore, "eventfd-semaphore in /proc/PID/fdinfo", "6.5", Optional, "a checkpoint reads and refills each eventfd, which may cause one more edge in epoll", cached(probeEventfdSemaphore)},
 	{HandleFID, "AT_HANDLE_FID", "6.5", Optional, "on some file systems, files are told apart by their birth times", cached(probeHandleFID)},
@@ -75,12 +75,11 @@ var features = []FeatureInfo{
 	{TCPRTOMax, "tcp_rto_max_ms", "6.15", Optional, "ranks take longer to go on after a network outage", cached(probeTCPRTOMax)},
 }
 
-// The backports are those in the headers of RHEL 8.9 and 9.5. What headers do not show counts as missing, and so does
-// what a probe knows only by the version.
+// The backports are those that the probes find on RHEL 8.10 and 9.6.
 var presets = []Preset{
-	{"rhel8", "RHEL 8", "4.18", []Feature{Fsopen, Openat2, Faccessat2, CapCheckpointRestore, CloseRange, CloseRangeCloexec}},
+	{"rhel8", "RHEL 8", "4.18", []Feature{Fsopen, Openat2, Faccessat2, CapCheckpointRestore, CloseRange, CloseRangeCloexec, InotifyFlags, TimeNamespaceAtExec}},
 	{"debian11", "Debian 11", "5.10", nil},
-	{"rhel9", "RHEL 9", "5.14", []Feature{DontneedLocked, MemfdExec}},
+	{"rhel9", "RHEL 9", "5.14", []Feature{IPCNextID, DontneedLocked, InotifyFlags, Collapse, TimeNamespaceAtExec, MemfdExec, EventfdSemaphore}},
 	{"ubuntu22.04", "Ubuntu 22.04", "5.15", nil},
 	{"debian12", "Debian 12", "6.1", nil},
 }
