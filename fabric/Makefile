@@ -7,6 +7,11 @@ COMPANION := ../internal/host/companion
 # libfabric fixes the parameters of its calls, used or not.
 FLAGS := -std=gnu11 -D_GNU_SOURCE -I. -I$(COMPANION) -isystem ../include -pthread -Werror -Wall -Wextra -Wshadow -Wconversion \
 	-Wformat=2 -Wmissing-prototypes -Wvla -Wno-unused-parameter
+# SYSROOT has the headers and libraries of an older glibc, with which the results then load. The compiler would prefer
+# this machine's libraries to those. The headers of libfabric and libibverbs are this machine's.
+ifdef SYSROOT
+FLAGS += --sysroot=$(SYSROOT) -B$(SYSROOT)/usr/lib64 -idirafter /usr/include
+endif
 CHECKED := -g1 -Og -fno-sanitize-recover=all
 
 PROTOCOL := $(sort $(wildcard base/*.c protocol/*.c))
