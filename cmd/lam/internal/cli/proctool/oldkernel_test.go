@@ -9,9 +9,45 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 )
+
+// omitUnsupported returns the arguments that leave out the things which, by the table of features, this kernel cannot take
+// through one way.
+func omitUnsupported(t *testing.T, fixture, way string) (args []string) {
+	t.Helper()
+	for _, c := range []struct {
+		needs         kernel.Feature
+		fixture, ways string
+		things        []string
+	}{
+		{kernel.TimerIDs, "attributes", "rollback", []string{"timer of a thread's clock"}},
+		{kernel.MembarrierRegistrations, "attributes", "restart", []string{"membarrier global-expedited"}},
+		{kernel.SocketBufLock, "sockets", "checkpoint restart rollback", []string{"full buffer of a fixed size"}},
+		{kernel.SocketBufLock, "options", "restart rollback", []string{
+			"SO_RCVBUF of tcp", "SO_RCVBUF of tcp6", "SO_RCVBUF of tcp listener", "SO_SNDBUF of tcp", "SO_SNDBUF of tcp6", "SO_SNDBUF of tcp listener",
+		}},
+	} {
+		if c.fixture != fixture || !strings.Contains(c.ways, way) || c.needs.Available() {
+			continue
+		}
+		for _, thing := range c.things {
+			progtest.SkipPart(t, thing, "the kernel lacks "+string(c.needs))
+			args = append(args, "-"+thing)
+		}
+	}
+	return args
+}
+
+// skipWithout skips a test on a kernel that lacks f, unless f is empty.
+func skipWithout(t *testing.T, f kernel.Feature) {
+	t.Helper()
+	if f != "" && !f.Available() {
+		t.Skipf("the kernel lacks %s", f)
+	}
+}
 
 // TestFallbacks: with all features switched off that Linux 5.10 lacks, a program keeps what it keeps
 // with them, apart from the losses in the table of features.
@@ -73,7 +109,7 @@ func TestFallbacks(t *testing.T) {
 func TestFallbacksOfRHEL8(t *testing.T) {
 	tier.Engine(t)
 	t.Setenv(kernel.WithoutEnv, "clone3,pidfd,seccomp-filters,eventfd-semaphore")
-	for _, fixture := range tier.Names(t, 2, "children", "options", "terminals", "sockets", "queues") {
+	for _, fixture := range tier.Names(t, 2, "children", "options", "terminals", "sockets", "queues", "leases") {
 		for _, way := range []string{"restart", "rollback"} {
 			t.Run(fixture+"/"+way, func(t *testing.T) { keepsThings(t, fixture, way, ways()[way]) })
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/kernel"
 )
 
 // build compiles testdata/NAME.c.
@@ -178,7 +179,11 @@ func (w *world) lam(v any, args ...string) {
 
 func (w *world) tryLam(args ...string) (string, int) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), 60*time.Second)
+	limit := time.Minute
+	if !kernel.LocalPortRange.Available() {
+		limit += time.Minute // a port may be in TIME_WAIT
+	}
+	ctx, cancel := context.WithTimeout(w.t.Context(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, w.program(), append([]string{"proc", "-o", "json"}, args...)...)
 	cmd.Dir = w.dir
@@ -202,6 +207,8 @@ type fixture struct {
 	exit int
 
 	files string // --files of its checkpoints and rollbacks
+
+	needs, rollbackNeeds kernel.Feature
 }
 
 // policy are the flags for the files of f.
@@ -232,15 +239,15 @@ func fixtures() []fixture {
 		{name: "locks"},
 		{name: "savefiles", files: "save"},
 		{name: "sessions"},
-		{name: "sysv"},
-		{name: "pidfds"},
+		{name: "sysv", rollbackNeeds: kernel.IPCNextID},
+		{name: "pidfds", needs: kernel.Pidfd},
 		{name: "mptcp"},
 		{name: "pty"},
 		{name: "control"},
 		{name: "takespart"},
 		{name: "upgraded"},
-		{name: "watches"},
-		{name: "watches", args: []string{"files"}, files: "undo"},
+		{name: "watches", needs: kernel.InotifyFlags},
+		{name: "watches", args: []string{"files"}, files: "undo", needs: kernel.InotifyFlags},
 		{name: "transfers"},
 	}
 }
@@ -259,6 +266,7 @@ var undisturbedOutputs sync.Map
 func eachOf(t *testing.T, exe, dir string, some []fixture, test func(t *testing.T, w *world, f fixture, argv []string, want string)) {
 	for _, f := range some {
 		t.Run(f.String(), func(t *testing.T) {
+			skipWithout(t, f.needs)
 			t.Parallel() // its steps are pauses
 			source := filepath.Join(dir, f.name+".c")
 			argv := append([]string{progtest.Build(t, source, "-lm", "-lrt")}, f.args...)
@@ -337,6 +345,7 @@ func TestKillAndRestart(t *testing.T) {
 // writes is the same again from there.
 func TestRollback(t *testing.T) {
 	eachFixture(t, func(t *testing.T, w *world, f fixture, argv []string, want string) {
+		skipWithout(t, f.rollbackNeeds)
 		w.file = true
 		l := w.start(append([]string{"run"}, argv...)...)
 		w.until("step 2 ")

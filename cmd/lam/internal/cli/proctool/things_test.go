@@ -85,7 +85,7 @@ func things(t *testing.T, name string, disturb way, args ...string) (map[string]
 		}
 	}
 	for _, thing := range args {
-		if said[thing] == "" {
+		if said[thing] == "" && !strings.HasPrefix(thing, "-") {
 			t.Errorf("fixture %s says nothing of %q", name, thing)
 		}
 	}
@@ -146,7 +146,7 @@ func TestThings(t *testing.T) {
 }
 
 func keepsThings(t *testing.T, fixture, way string, disturb func(*world, *life) (*life, error)) {
-	said, err := things(t, fixture, disturb)
+	said, err := things(t, fixture, disturb, omitUnsupported(t, fixture, way)...)
 	if err != nil {
 		t.Fatal(err)
 	}

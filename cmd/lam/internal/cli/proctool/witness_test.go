@@ -23,6 +23,7 @@ import (
 // and is then killed and rebuilt, finds its files each time as they were, too.
 func TestFilesGoBack(t *testing.T) {
 	eachOf(t, "", "testdata", append(fixtures(), fixture{name: "interrupts"}), func(t *testing.T, w *world, x fixture, argv []string, want string) {
+		skipWithout(t, x.rollbackNeeds)
 		n := w.witnessed()
 		out, err := os.OpenFile(w.out, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 		if err != nil {
@@ -138,6 +139,9 @@ func writersOf(t *testing.T, root int) (out []witness.Writer) {
 		st, err := procfs.ReadStatus(pid)
 		if err != nil {
 			t.Fatal(err)
+		}
+		if st.State == 'Z' { // on older kernels only root may list its descriptors
+			continue
 		}
 		fds, err := procfs.FDs(pid)
 		if err != nil {

@@ -92,6 +92,11 @@ static int answers(aio_context_t c, int fd) { // the poll of an eventfd
   return !eventfd_write(fd, 1) && fetch(c, 1, &e) == 1 && e.data == 77;
 }
 
+static int can_poll(aio_context_t c) { // RHEL 8 cannot
+  int fd = eventfd(0, 0), can = polls(c, fd) && answers(c, fd);
+  return !close(fd) && can;
+}
+
 // busy has a request in flight at nearly every moment, and counts its completions by an eventfd.
 static aio_context_t busy_context;
 static volatile int busy_ends, busy_wrong;
@@ -121,10 +126,10 @@ int main(int argc, char **argv) {
     {"context of many processors", FN((!first || setup(&large, 1500)) && everywhere(large)), FN(works(large) && processors() == cpus)},
     {"context that is destroyed later", FN(first ? setup(&closed, 8) : destroy(closed)), FN(works(closed) == first)},
     {"context that is made later", FN(first || setup(&later, 8)), FN(rings(getpid()) == !first), ALONE},
-    {"request that completes meanwhile", FN(!first || (setup(&busy_context, 4) && !pthread_create(&worker, 0, busy, 0))),
+    {"request that completes meanwhile", FN(!first || (setup(&busy_context, 4) && can_poll(busy_context) && !pthread_create(&worker, 0, busy, 0))),
      FN(!first || !checks++ || (busy_ends = 1, !pthread_join(worker, 0) && !busy_wrong))},
     {"context of a parent", FN(!first || (setup(&parents, 8) && !rings(idle_child()))), FN(works(parents)), ALONE},
-    {"request that is submitted later", FN(first ? setup(&since, 8) : polls(since, never)), FN(!first || (!eventfd_write(never, 1) && !eventfd_read(never, &(eventfd_t){0}) && works(since))), ALONE},
+    {"request that is submitted later", FN(first ? setup(&since, 8) && can_poll(since) : polls(since, never)), FN(!first || (!eventfd_write(never, 1) && !eventfd_read(never, &(eventfd_t){0}) && works(since))), ALONE},
     {"request that stays in flight", FN(setup(&stays, 8) && reads(stays, 0, 3) && polls(stays, never)), FN(!held++ || (fetches(stays, 0, 3) && answers(stays, never))), ALONE},
     {"inherited ring", FN(setup(&parents, 8) && rings(idle_child())), FN(works(parents)), ALONE},
   };

@@ -7,7 +7,8 @@
 // each thing whether it is "kept" as it was first, and ends.
 //
 // Arguments are the names of the things to try. Without, it tries all but those
-// that say `alone`: a checkpoint refuses them, or they disturb the others.
+// that say `alone`: a checkpoint refuses them, or they disturb the others. The
+// argument -NAME leaves out one more.
 #include "fixture.h"
 #include <fcntl.h>
 #include <pthread.h>
@@ -34,6 +35,8 @@ static char mode(void) { // 0: no order yet
 }
 
 static int chosen(struct thing *t, char **names) {
+  for (; *names && **names == '-'; names++)
+    if (!strcmp(*names + 1, t->name)) return 0;
   if (!*names) return t->how != ALONE;
   for (; *names; names++)
     if (!strcmp(*names, t->name)) return 1;
