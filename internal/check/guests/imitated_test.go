@@ -16,7 +16,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// TestImitatedKernels runs scripts on this machine, with features taken away by a seccomp filter
+// TestImitatedKernels runs scripts on this machine as an ordinary user, with features taken away by a seccomp filter
 // that lampause knows nothing of, or by its own switch.
 func TestImitatedKernels(t *testing.T) {
 	tier.Engine(t)
@@ -27,25 +27,44 @@ func TestImitatedKernels(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	path := []string{bin, filepath.Dir(progtest.Build(t, "testdata/churn.c")), os.Getenv("PATH")}
+	path := userDir(t) // that user may not read our tree
+	command(t, nil, "install", "-t", path, bin+"/lam", bin+"/lamd", bin+"/mpirun", progtest.Build(t, "testdata/churn.c"), progtest.Build(t, "testdata/oddities.c"))
 	for _, c := range []struct{ script, imitated, without string }{
 		{"files", "rhel8", ""},
 		{"files", "rhel9", ""},
 		{"files", "", "debian11"},
 		{"unprotected", "", "openat2"},
 		{"stored", "rhel9", ""},
+		{"red-hat", "rhel8+rules", ""},
 	} {
 		t.Run(c.script+"/"+c.imitated+c.without, func(t *testing.T) {
 			if t.Setenv(kernel.WithoutEnv, c.without); c.imitated != "" {
-				sitetest.Imitate(t, c.imitated)
+				sitetest.Imitate(t, strings.Split(c.imitated, "+")...)
 			}
 			script, err := os.ReadFile(filepath.Join("testdata", c.script+".sh"))
 			if err != nil {
 				t.Fatal(err)
 			}
-			runScript(t, strings.Join(path, ":"), append(sitetest.Under(), "sh", "-euc", string(script))...)
+			runScript(t, path+":"+os.Getenv("PATH"), append(sitetest.Under(), "sh", "-euc", string(script))...)
 		})
 	}
+}
+
+// user runs the scripts in place of root.
+const user = 1500
+
+// userDir makes a directory for the user of the scripts. Its path is short enough for sockets.
+func userDir(t *testing.T) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "lam")
+	if err == nil && os.Geteuid() == 0 {
+		err = os.Chown(dir, user, user)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return dir
 }
 
 // runScript runs a command in a new directory, and kills what it leaves behind.
@@ -54,14 +73,12 @@ func runScript(t *testing.T, path string, argv ...string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	runtime, err := os.MkdirTemp("", "lam") // short enough for sockets
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(runtime)
-	cmd.Dir = t.TempDir()
-	cmd.Env = append(cmd.Environ(), "PATH="+path, "LAM_RUNTIME_DIR="+runtime, "LAM_STATE_DIR="+t.TempDir())
+	cmd.Dir = userDir(t)
+	cmd.Env = append(cmd.Environ(), "PATH="+path, "HOME="+userDir(t), "LAM_RUNTIME_DIR="+userDir(t), "LAM_STATE_DIR="+userDir(t))
 	cmd.SysProcAttr, cmd.WaitDelay = &syscall.SysProcAttr{Setsid: true}, 10*time.Second
+	if os.Geteuid() == 0 {
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: user, Gid: user}
+	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		if cmd.Process != nil {
 			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // they may all have ended

@@ -13,6 +13,8 @@ var always = []string{
 	// What releases have promised.
 	"internal/check/compat *", "internal/check/e2e TestReleased*", "internal/check/e2e TestUpgradeInPlace", "lamd/pod TestFabricOutlivesAnUpgrade",
 	"cmd/lam/internal/batch TestJobOfA*Release", "cmd/lam/internal/cli/proctool TestImagesOfTheReleaseBefore",
+	// The kernels of Red Hat.
+	"internal/check/guests TestImitatedKernels",
 	// Other writers.
 	"internal/check/e2e TestSamePromises", "internal/check/e2e Test*RefusesChangedFiles", "cmd/lam/internal/batch TestScratchOfOthersStays",
 	// Random faults, lam sbatch, and an eviction.
@@ -24,7 +26,7 @@ var alwaysWithRace = []string{"lamd", "lamd/pod", "membership", "scheduler", "mp
 
 // concerns lists the tests of other packages that a change concerns, by the beginnings of its path.
 var concerns = map[string][]string{
-	"fabric/ lamd/pod/fabric/ internal/host/companion/ internal/mpilib/ internal/rankenv/": {"internal/check/fabric *", "internal/check/e2e TestFabric*", "internal/check/e2e TestMPIResults*"},
+	"fabric/ packaging/libraries lamd/pod/fabric/ internal/host/companion/ internal/mpilib/ internal/rankenv/": {"internal/check/fabric *", "internal/check/e2e TestFabric*", "internal/check/e2e TestMPIResults*"},
 	"web/":                  {"internal/check/e2e TestWebPage"},
 	"bench/":                {"internal/check/e2e TestEvaluationOnHosts", "internal/check/e2e TestDemo"},
 	"packaging/monitoring/": {"lamd/metrics *"},

@@ -20,7 +20,7 @@ const underEnv = "LAM_TEST_UNDER"
 
 // Imitate makes the rest of a test run at a site that lacks something: rhel8, rhel9, nonet (no network namespaces), or
 // several of these. Calls are refused by a seccomp filter that lampause knows nothing of. Fields of /proc and the like
-// are hidden by its own switch.
+// are hidden by its own switch. For tests without file rollback, "rules" adds what a filter alone cannot imitate of rhel8.
 func Imitate(t *testing.T, lacks ...string) {
 	t.Helper()
 	dir, err := os.MkdirTemp(os.Getenv("LAM_TEST_FIXTURES"), "imitate")
@@ -37,15 +37,19 @@ func Imitate(t *testing.T, lacks ...string) {
 		t.Fatalf("gcc: %v\n%s", err, out)
 	}
 	t.Setenv(underEnv, dir+"/imitate "+strings.Join(lacks, ","))
-	if slices.Contains(lacks, "rhel8") {
-		var names []string
+	var hidden []string
+	for _, preset := range kernel.Presets() {
 		for _, f := range []kernel.Feature{
-			kernel.SeccompCount, kernel.FDInfoInode, kernel.EventfdSemaphore, kernel.InotifyFlags, kernel.IPCNextID, kernel.StatxMountID,
-			kernel.PtraceSavedMask, kernel.PtraceRseq, kernel.TimeNamespaceAtExec, kernel.TCPRTOMax, kernel.LocalPortRange,
+			kernel.SeccompCount, kernel.FDInfoInode, kernel.EventfdSemaphore, kernel.IPCNextID, kernel.StatxMountID,
+			kernel.PtraceSavedMask, kernel.PtraceRseq, kernel.TCPRTOMax, kernel.LocalPortRange,
 		} {
-			names = append(names, string(f))
+			if slices.Contains(lacks, preset.Name) && preset.Lacks(f) {
+				hidden = append(hidden, string(f))
+			}
 		}
-		t.Setenv(kernel.WithoutEnv, strings.Join(names, ","))
+	}
+	if len(hidden) > 0 {
+		t.Setenv(kernel.WithoutEnv, strings.Join(hidden, ","))
 	}
 }
 

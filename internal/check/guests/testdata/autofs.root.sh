@@ -1,6 +1,6 @@
 # automount serves /proj from /data/export. Mounts are shared, as under systemd.
 mount --make-rshared /
-modprobe autofs4
+[ -e /dev/autofs ] || modprobe autofs4
 mkdir -p /data/export/job /data/export/early /data/export/late
 echo early >/data/export/early/input
 echo late >/data/export/late/input

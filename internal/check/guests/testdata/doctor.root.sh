@@ -1,3 +1,3 @@
 # As udev sets it up.
-modprobe tun
+[ -e /dev/net/tun ] || modprobe tun
 chmod 666 /dev/net/tun

@@ -29,8 +29,7 @@ export LAM_RUNTIME_DIR=/tmp/run LAM_STATE_DIR=/tmp/state
 lam boot --local 3 --spares 1
 mpirun -n 2 -H n1,n2 sparse /data/gate2 >ranks &
 until [ "$(grep -c ready ranks)" = 2 ]; do kill -0 $! && sleep 1 || exit; done
-lam checkpoint 1
-lam checkpoint 1
+for _ in $(seq 21); do lam checkpoint 1 && sleep 0.3 || exit; done # a full one, and 20 increments
 await_increment /tmp/state
 lam fail n2
 until lam checkpoint 1; do kill -0 $! && sleep 1 || exit; done # the job has recovered

@@ -1,0 +1,3 @@
+# As udev sets it up.
+[ -e /dev/net/tun ] || modprobe tun
+chmod 666 /dev/net/tun
