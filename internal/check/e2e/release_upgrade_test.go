@@ -14,7 +14,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// upgradedJob is an Open MPI job, whose images have the processes of lamd's keeper and ssh.
+// upgradedJob is a job whose programs are replaced in place. With Open MPI, its images have the processes of lamd's keeper and ssh.
 type upgradedJob struct {
 	*stagedJob
 	today   string // directory of this build's programs
@@ -38,9 +38,14 @@ func vacateAndUpgrade(c *cluster, from string) *upgradedJob {
 
 func (j *upgradedJob) upgrade() {
 	j.printed += j.vacate()
+	j.replacePrograms()
+	j.c.bootAgain(2, 1)
+}
+
+// replacePrograms halts the cluster, and installs today's programs.
+func (j *upgradedJob) replacePrograms() {
 	j.c.must("lam", "halt")
 	release.Upgrade(j.c.t, j.today, j.c.bins)
-	j.c.bootAgain(2, 1)
 }
 
 // restart lets the job compute its second stage.
@@ -80,11 +85,11 @@ func TestUpgradeInPlace(t *testing.T) {
 	})
 }
 
-// TestReleasedOpenMPIJob: a release has kept no copy of lamd. The job asks for it, and needs it only once.
+// TestReleasedOpenMPIJob: these releases have kept no copy of lamd. The job asks for it, and needs it only once.
 func TestReleasedOpenMPIJob(t *testing.T) {
 	tier.Cluster(t)
 	t.Parallel()
-	forReleases(t, release.Since(release.Second), func(c *cluster, rel release.Commit) {
+	forReleases(t, []release.Commit{release.Second, release.Third}, func(c *cluster, rel release.Commit) {
 		old := rel.Programs(c.t)
 		j := vacateAndUpgrade(c, old)
 		j.restart(j.refusal(`export (\w+=)DIRECTORY`) + old)
@@ -97,7 +102,7 @@ func TestReleasedOpenMPIJob(t *testing.T) {
 func TestReleasedOutputOutlivesARefusal(t *testing.T) {
 	tier.Cluster(t)
 	t.Parallel()
-	forReleases(t, release.Since(release.Latest), func(today *cluster, rel release.Commit) {
+	forReleases(t, []release.Commit{release.Third}, func(today *cluster, rel release.Commit) {
 		c, old := today.withPrograms(today.dir+"/bin"), rel.Programs(today.t)
 		release.Install(c.t, old, c.bins)
 		c.bootAgain(1, 0)
@@ -123,7 +128,7 @@ func TestReleasedOutputOutlivesARefusal(t *testing.T) {
 func TestOldProgramIsBuiltAgain(t *testing.T) {
 	tier.Cluster(t)
 	t.Parallel()
-	forReleases(t, release.Since(release.Latest), func(c *cluster, rel release.Commit) {
+	forReleases(t, []release.Commit{release.Third}, func(c *cluster, rel release.Commit) {
 		j := vacateAndUpgrade(c, rel.Programs(c.t))
 		caches, err := exec.CommandContext(t.Context(), "sh", "-c", `for v in GOENV GOCACHE GOPATH; do echo "$v=$(go env $v)"; done`).Output()
 		formattest.Must(c.t, err)

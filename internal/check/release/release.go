@@ -21,11 +21,12 @@ type Commit string
 const (
 	First  Commit = "138f889"
 	Second Commit = "88cbb015"
-	Latest Commit = "c984175b"
+	Third  Commit = "c984175b"
+	Fourth Commit = "2683f688"
 )
 
 // All returns the releases, the oldest first.
-func All() []Commit { return []Commit{First, Second, Latest} }
+func All() []Commit { return []Commit{First, Second, Third, Fourth} }
 
 // Since returns a release and the later ones.
 func Since(c Commit) []Commit { return All()[slices.Index(All(), c):] }
@@ -51,12 +52,22 @@ func (c Commit) Source(t testing.TB) string {
 	})
 }
 
-// Programs returns a directory with lam, lamd and mpirun of the release. Every user can execute them.
+// Programs returns a directory with lam, lamd and mpirun of the release, and from Fourth on with its C libraries; as in
+// ./run build, that of --fabric only if its headers are installed. Every user can execute them.
 func (c Commit) Programs(t testing.TB) string {
 	t.Helper()
 	return cached(t, string(c)+"-bin", func(dir string) error {
-		_, err := run(t.Context(), c.Source(t), "env", "CGO_ENABLED=0",
+		source := c.Source(t)
+		_, err := run(t.Context(), source, "env", "CGO_ENABLED=0",
 			"go", "build", "-trimpath", "-buildvcs=false", "-o", dir+"/", "./cmd/lam", "./cmd/lamd", "./cmd/mpirun")
+		if err != nil || !slices.Contains(Since(Fourth), c) {
+			return err
+		}
+		target := "all"
+		if _, err := run(t.Context(), source, "cc", "-E", "-include", "rdma/fabric.h", "-include", "infiniband/verbs.h", "-"); err != nil {
+			target = "openmpi"
+		}
+		_, err = run(t.Context(), source, "make", "-s", "-C", "fabric", target, "OUT="+dir)
 		return err
 	})
 }

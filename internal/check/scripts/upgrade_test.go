@@ -16,7 +16,7 @@ import (
 // upgrades are the stories in which lampause is replaced while a job waits for its next run.
 func upgrades(t *testing.T) []slurmtest.Story {
 	t.Helper()
-	old := release.Latest.Programs(t)
+	old := release.Third.Programs(t) // the last whose checkpoints have no copy of the programs
 	nodes := readScript(t, "testdata/upgrades/steps.job")
 	one := nodes
 	one.faults = slices.Clone(nodes.faults)
@@ -26,6 +26,7 @@ func upgrades(t *testing.T) []slurmtest.Story {
 		{Name: "upgrade-after-loss-and-limit", Nodes: 5, Tell: readScript(t, "testdata/upgrades/spare.job").survivesUpgrade},
 		{Name: "upgrade-release", Nodes: 3, Tell: one.findsRelease(old, "PATH")},
 		{Name: "upgrade-release-nodes", Nodes: 4, Tell: nodes.findsRelease(old, "LAM_OLD_PROGRAMS")},
+		{Name: "upgrade-release-copies", Nodes: 4, Tell: nodes.outlivesRelease(release.Fourth.Programs(t))},
 	}, slurmtest.Sample(t, 2,
 		slurmtest.Story{Name: "upgrade-refusal", Nodes: 3, Tell: one.asksForRelease(old)},
 		slurmtest.Story{Name: "upgrade-before-checkpoint", Nodes: 2, Tell: one.startsAgain(old)},
@@ -71,6 +72,14 @@ func (s script) survivesUpgrade(t *testing.T, c *slurmtest.Cluster) {
 		upgrade(f)
 	}
 	s.equalUnder(t, c, lam, "sbatch")
+}
+
+// outlivesRelease: a job of a release goes on with the copies of the old programs that its checkpoints have.
+func (s script) outlivesRelease(old string) func(*testing.T, *slurmtest.Cluster) {
+	return func(t *testing.T, c *slurmtest.Cluster) {
+		lam := s.upgrading(t, c, old)
+		s.equalUnder(t, c, lam, "sbatch")
+	}
 }
 
 // findsRelease: a job of a release finds the old programs by a variable, and needs them only until its next checkpoint.

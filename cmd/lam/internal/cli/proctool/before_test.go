@@ -20,7 +20,7 @@ func TestImagesOfTheReleaseBefore(t *testing.T) {
 	tier.Engine(t)
 	// How many fixtures each has. fee3cae is no release, but its images of version 2 have more kinds
 	// of state than those of the first.
-	counts := map[release.Commit]int{release.First: 19, "fee3cae": 22, release.Second: 27, release.Latest: 28}
+	counts := map[release.Commit]int{release.First: 19, "fee3cae": 22, release.Second: 27, release.Third: 28, release.Fourth: 28}
 	commits := release.All()
 	if tier.Turn(t, "fee3cae") {
 		commits = append(commits, "fee3cae")
