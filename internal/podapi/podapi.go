@@ -21,12 +21,15 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Version is the protocol version, part of every path ("/v1/..."). A lamd
-// refuses to drive a supervisor of another version, and says so.
-const Version = 1
+// Version is the protocol version, which a supervisor states in its Status. It rises with every change to what
+// lamd and supervisors send each other; TestPodProtocol in internal/check/compat checks that. Paths keep their "/v1".
+//
+// Releases up to 2683f688 all state 1, although they differ. Version 2 is what 2683f688 speaks.
+const Version = 2
 
-// SpecVersion is the format version of a stored PodSpec, and of the other files in a pod's directory.
-const SpecVersion = 1
+// SpecVersion is the format version of a stored PodSpec, and of the other files in a pod's directory. It rises with
+// the protocol, so that an older lamd refuses to start, and does not end a pod that it cannot drive.
+const SpecVersion = Version
 
 // Socket is the name of the unix socket inside a pod's runtime directory.
 const Socket = "pod.sock"

@@ -19,7 +19,7 @@ import (
 // anybody can ask for them: each is in the manager from now on, and busy until
 // meet is called for it, once. Whether its supervisor lives is not known yet.
 //
-// Expected errors: statefile.ErrNewer, and no pod was touched; those of the file system.
+// Expected errors: statefile.ErrNewer or errProtocol, and no pod was touched; those of the file system.
 func (m *pods) claim(ctx context.Context) ([]claimed, error) {
 	entries, err := os.ReadDir(m.dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -43,15 +43,15 @@ func (m *pods) claim(ctx context.Context) ([]claimed, error) {
 		if err != nil {
 			return out, fmt.Errorf("adopt pods: %w", err)
 		}
-		p := m.open(id, dir, spec)
+		p := m.open(id, dir, spec.PodSpec)
 		if serr != nil {
 			m.log.Warn().Err(serr).Uint64("job", uint64(id.Job)).Msg("directory of a pod without a specification")
 		} else if !spec.Standby {
 			m.put(p)
 		}
-		out = append(out, claimed{pod: p, unlock: unlock, unnamed: serr != nil || spec.Standby})
+		out = append(out, claimed{pod: p, unlock: unlock, unnamed: serr != nil || spec.Standby, older: spec.Version < podapi.SpecVersion})
 	}
-	return out, nil
+	return out, checkProtocols(ctx, out)
 }
 
 // claimed is a pod that claim found.
@@ -59,6 +59,7 @@ type claimed struct {
 	pod     *localPod
 	unlock  func()
 	unnamed bool // its incarnation is not known, or it is on standby: it is only ended
+	older   bool // a release with an older protocol version started it
 }
 
 // meet adopts a claimed pod if its supervisor answers. If not, whatever is
@@ -88,10 +89,16 @@ func (m *pods) meet(ctx context.Context, c claimed) (gone bool, err error) {
 	return !c.unnamed, nil
 }
 
+// storedSpec is the content of specFile.
+type storedSpec struct {
+	podapi.PodSpec
+	Version int `json:"version"`
+}
+
 // readSpec reads what writePodDir wrote, from a file that only this daemon's user can
 // have written.
-func readSpec(dir string) (podapi.PodSpec, error) {
-	var spec podapi.PodSpec
+func readSpec(dir string) (storedSpec, error) {
+	var spec storedSpec
 	path := filepath.Join(dir, specFile)
 	if owner, err := ownerOf(dir); err != nil {
 		return spec, err
@@ -111,8 +118,5 @@ func (p *localPod) greet(ctx context.Context) error {
 		return err
 	}
 	p.met(st)
-	if st.Version != podapi.Version {
-		return fmt.Errorf("supervisor speaks protocol %d, this lamd %d", st.Version, podapi.Version)
-	}
-	return nil
+	return p.checkProtocol(ctx, st)
 }

@@ -98,5 +98,6 @@ func (m *pods) specOf(id job.PodID) (podapi.PodSpec, error) {
 	if p, ok := m.get(id); ok && idOf(p.spec) == id {
 		return p.spec, nil
 	}
-	return readSpec(m.podDir(id))
+	stored, err := readSpec(m.podDir(id))
+	return stored.PodSpec, err
 }

@@ -87,7 +87,7 @@ func New(cfg Config) *Node {
 
 // Claim finds the pods that an earlier daemon left, before anybody can ask for them.
 //
-// Expected errors: those of the file system.
+// Expected errors: those of the file system; one for a pod of a release that this one cannot drive, which goes on.
 func (n *Node) Claim(ctx context.Context) error {
 	var err error
 	n.found, err = n.pods.claim(ctx)

@@ -352,11 +352,8 @@ func (p *localPod) awaitStatus(ctx context.Context) (podapi.Status, error) {
 	for {
 		var st podapi.Status
 		err := p.call(ctx, http.MethodGet, podapi.PathStatus, nil, &st)
-		if err == nil && st.Version != podapi.Version {
-			return st, fmt.Errorf("supervisor speaks protocol %d, this lamd %d", st.Version, podapi.Version)
-		}
 		if err == nil {
-			return st, nil
+			return st, p.checkProtocol(ctx, st)
 		}
 		if !wait.Sleep(ctx, pollPod) {
 			return st, fmt.Errorf("supervisor did not answer (see %s): %w", filepath.Join(p.dir, "pod.log"), err)

@@ -8,6 +8,8 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 )
 
@@ -16,6 +18,11 @@ func TestSpecVersions(t *testing.T) {
 	pod := startOne(t, m, s, specOf(7, 4))
 	dir := m.podDir(podOf(7))
 	path := filepath.Join(dir, specFile)
+	written, err := readSpec(dir)
+	if err != nil || written.Version != podapi.Version || written.Incarnation != 4 {
+		t.Fatalf("got %+v, %v; want incarnation 4 and the version of the protocol", written, err)
+	}
+	formattest.Must(t, statefile.ReplaceJSON(path, storedSpec{written.PodSpec, 1}))
 	formattest.Versions(t, path, "version", job.Incarnation(4), func() (job.Incarnation, error) {
 		spec, err := readSpec(dir)
 		return spec.Incarnation, err
