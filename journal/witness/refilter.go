@@ -18,34 +18,23 @@ import (
 // A file that has become large under an ordinary descriptor would be copied in every stall, so its number gets
 // watched. That takes a new filter, which can have a listener only once the old one is closed. Then every process
 // needs one, and all are frozen meanwhile: Plan, Swap, the engine's injection, Take.
+//
+// No filter can be removed, and the kernel limits their total length. So filters watch more as that budget shrinks,
+// until no further one can be needed: see nextGeneration.
 
 const (
 	copyBudget = 64 << 20 // bytes of files open for update that a stall copies instead
-	leastWatch = 4 << 20  // the journal copies smaller files anyway
 	mostRuns   = 8        // of consecutive numbers, in one filter
 	// mostAdded bounds the instructions of all added filters. The kernel takes 32768, after a translation that
 	// may double them.
 	mostAdded = 10000
+	// mostPrivate is the part of mostAdded for filters whose numbers differ between processes.
+	mostPrivate = mostAdded / 4
 )
 
-// numbers are the descriptors that a filter watches beside firstSeen to lastSeen, in ascending order.
-type numbers []int
-
-func (n numbers) watch(fd int) bool { return isSeen(fd) || slices.Contains(n, fd) }
-
-func (n numbers) with(more numbers) numbers {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(n, more))))
-}
-
-// rules returns base with the rules for n, and how many runs of numbers they have.
-func (n numbers) rules(base []rule) (all []rule, runs int) {
-	for first, i := 0, 0; i < len(n); i++ {
-		if i+1 == len(n) || n[i+1] != n[i]+1 {
-			all, first, runs = append(all, seenRules(n[first], n[i])...), i+1, runs+1
-		}
-	}
-	return append(all, base...), runs
-}
+// allWatchedNote tells the user that mostAdded is used up.
+const allWatchedNote = "large files have had so many descriptor numbers that the node now intercepts the writes to all descriptors above 2: " +
+	"files are still rolled back, but small writes, also to sockets, are slower until the job's next run"
 
 // process outlasts its pid.
 type process struct {
@@ -55,9 +44,11 @@ type process struct {
 
 // filters is a generation of filters.
 type filters struct {
-	of    map[process]numbers
-	rules []rule // announce what any of them does
-	added int    // instructions of this and earlier generations
+	of     map[process]numbers
+	common numbers // every descendant of init watches these, also an orphan
+	union  numbers // no process watches others
+	rules  []rule  // of union
+	added  int     // instructions of this and earlier generations
 }
 
 // refilter is what the witness knows of the processes' filters.
@@ -66,6 +57,24 @@ type refilter struct {
 	traced  *tracedCalls // as in listeners
 	now     atomic.Pointer[filters]
 	planned atomic.Pointer[filters]
+	told    atomic.Bool // allWatchedNote
+}
+
+// takeNotes returns allWatchedNote once, when it has become true.
+func (r *refilter) takeNotes() []string {
+	if now := r.now.Load(); now != nil && slices.Equal(now.union, allNumbers()) && !r.told.Swap(true) {
+		return []string{allWatchedNote}
+	}
+	return nil
+}
+
+// dropCommon precedes the start of a process by init, whose filter has no added numbers. On the starter's thread.
+func (r *refilter) dropCommon() {
+	if now := r.now.Load(); now != nil {
+		next := *now
+		next.common = nil
+		r.now.Store(&next)
+	}
 }
 
 // numbersOf returns numbers that a process watches for sure. It has those of its ancestors: a younger process
@@ -78,6 +87,9 @@ func (f *filters) numbersOf(pid int) (all numbers) {
 		}
 		all, pid = all.with(f.of[process{pid, st.StartTicks}]), st.PPid
 	}
+	if pid == 1 {
+		return all.with(f.common)
+	}
 	return all
 }
 
@@ -86,12 +98,13 @@ func (f *filters) numbersOf(pid int) (all numbers) {
 // Expected errors: those of /proc, with a list that may be incomplete.
 func (f *filters) unwatched(among func(fd int) bool) ([]descriptor, error) {
 	all, err := descriptors("/proc", func(fd int) bool { return !isSeen(fd) && among(fd) })
-	return slices.DeleteFunc(all, func(d descriptor) bool { return d.appends || f.numbersOf(d.pid).watch(d.fd) }), err
-}
-
-// watchedAnywhere reports whether some process watches a number.
-func (f *filters) watchedAnywhere(fd int) bool {
-	return announces(f.rules, unix.SYS_WRITE, [6]uint64{uint64(fd)}) //nolint:gosec // as the kernel takes it
+	byPID := map[int]numbers{}
+	return slices.DeleteFunc(all, func(d descriptor) bool {
+		if _, known := byPID[d.pid]; !known {
+			byPID[d.pid] = f.numbersOf(d.pid)
+		}
+		return d.appends || byPID[d.pid].watch(d.fd)
+	}), err
 }
 
 func anyNumber(int) bool { return true }
@@ -131,7 +144,7 @@ func tooLarge(w *Witness, list []Writer) (out []descriptor) {
 	var total int64
 	for i, open := range Writers("/proc", list) {
 		if open.Update && !open.Announced && !open.Append && !open.Leased && list[i].Lowest > 2 {
-			if file, size := identify(open.File); size > leastWatch && sizes[file] == 0 {
+			if file, size := identify(open.File); size > 0 && sizes[file] == 0 {
 				sizes[file], writers[file], total = size, open, total+size
 			}
 		}
@@ -140,9 +153,13 @@ func tooLarge(w *Witness, list []Writer) (out []descriptor) {
 		return nil
 	}
 	loose, err := w.refilter.now.Load().unwatched(heldBy(list))
+	byFile := map[inode][]descriptor{}
+	for _, d := range loose {
+		byFile[d.file] = append(byFile[d.file], d)
+	}
 	total = 0
 	for _, file := range slices.SortedFunc(maps.Keys(sizes), func(a, b inode) int { return cmp.Compare(sizes[a], sizes[b]) }) {
-		its := slices.DeleteFunc(slices.Clone(loose), func(d descriptor) bool { return d.file != file })
+		its := byFile[file]
 		if err != nil || len(its) == 0 || !w.files.WantsWrites(writers[file].File) {
 			continue
 		}
@@ -178,29 +195,69 @@ func (r *refilter) plan(starter int, wanted []descriptor) map[int][]byte {
 	if r.planned.Store(nil); len(wanted) == 0 || slices.ContainsFunc(wanted, func(d descriptor) bool { return d.fd <= 2 }) {
 		return nil
 	}
-	now, own, all := r.now.Load(), &filters{of: map[process]numbers{}}, numbers{}
-	for _, p := range heirs(starter, r.traced == nil) {
-		own.of[p] = now.numbersOf(p.pid)
-		for _, d := range wanted {
-			if d.pid == p.pid {
-				own.of[p] = own.of[p].with(numbers{d.fd})
-			}
-		}
+	now := r.now.Load()
+	next := now.nextGeneration(now.findNeeds(heirs(starter, r.traced == nil), wanted), r.base)
+	if next == nil {
+		return nil
 	}
-	next, programs := &filters{of: map[process]numbers{}}, map[int][]byte{}
-	for p := range own.of {
-		next.of[p] = own.numbersOf(p.pid)
-		rules, runs := next.of[p].rules(r.base)
-		action, ok := r.traced.actionFor(next.of[p])
-		program := filter(rules, action)
-		if next.added = max(next.added, now.added+len(program)); !ok || runs > mostRuns || next.added > mostAdded {
+	programs := map[int][]byte{}
+	for p, watched := range next.of {
+		action, ok := r.traced.actionFor(watched)
+		if !ok {
 			return nil
 		}
-		programs[p.pid], all = kernel.FilterBytes(program), all.with(next.of[p])
+		programs[p.pid] = kernel.FilterBytes(filter(watched.rules(r.base), action))
 	}
-	next.rules, _ = all.rules(r.base)
 	r.planned.Store(next)
 	return programs
+}
+
+// findNeeds returns the numbers that the next filter of each process has to watch. They include all that its present
+// filters may watch: a call that only those announce would fail with ENOSYS, as their listeners are closed.
+func (f *filters) findNeeds(all []process, wanted []descriptor) map[process]numbers {
+	byPID := map[int][]run{}
+	for _, d := range wanted {
+		byPID[d.pid] = append(byPID[d.pid], run{d.fd, d.fd})
+	}
+	own, needs := &filters{of: map[process]numbers{}}, map[process]numbers{}
+	for _, p := range all {
+		present, known := f.of[p]
+		if !known { // the parent from which it has its filters may have ended
+			present = f.union
+		}
+		own.of[p] = present.with(byPID[p.pid])
+	}
+	for _, p := range all {
+		needs[p] = own.numbersOf(p.pid)
+	}
+	return needs
+}
+
+// nextGeneration returns filters that meet the needs of all processes, or nil if there is no room for any.
+//
+// At first a process watches only what it needs, as another may have a socket under the same number. Later all watch
+// the same numbers, so that the next steps of a script inherit them. The last filter that fits watches every number.
+func (f *filters) nextGeneration(needs map[process]numbers, base []rule) *filters {
+	length := func(n numbers) int { return len(filter(n.rules(base), 0)) }
+	next, longest := &filters{of: maps.Clone(needs)}, numbers{}
+	for _, n := range needs {
+		if next.union = next.union.with(n); len(n) > len(longest) {
+			longest = n
+		}
+	}
+	if f.common != nil || len(longest) > mostRuns || f.added+length(longest) > mostPrivate {
+		if longest = next.union.fillGaps(); f.added+length(longest)+length(allNumbers()) > mostAdded {
+			longest = allNumbers()
+		}
+		next.common, next.union = longest, longest
+		for p := range needs {
+			next.of[p] = longest
+		}
+	}
+	if next.rules, next.added = next.union.rules(base), f.added+length(longest); len(needs) == 0 || next.added > mostAdded {
+		return nil
+	}
+	return next
 }
 
 // heirs lists the processes that may still make calls. If they are to get listeners, it returns nil unless all their

@@ -47,6 +47,7 @@ func (w *Witness) trace(rules []rule) error {
 // Interception is the pid1.Interception of the witness. Where /proc does not count seccomp filters, it intercepts calls
 // even without a journal: else a checkpoint would miss the program's own.
 func (w *Witness) Interception() (first []unix.SockFilter, attach func(pid int) error) {
+	w.refilter.dropCommon()
 	if w.turns == nil && (w.network != nil || !kernel.SeccompCount.Available()) {
 		_ = w.intercept(nil, func() {}) // where that is forbidden, so are the program's filters
 	}

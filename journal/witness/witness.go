@@ -228,7 +228,7 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		a.Wrote, a.Written = w.files.Wrote(0), w.files.TakeOutside()
 		var unseen []string
 		a.Outside, unseen = w.outside.take()
-		a.Notes = append(a.Notes, unseen...)
+		a.Notes = slices.Concat(a.Notes, unseen, w.refilter.takeNotes())
 		w.omitScratch(&a)
 	case Plan:
 		a.Filters = w.refilter.plan(w.starter, tooLarge(w, o.Writers))

@@ -50,11 +50,11 @@ func callsOnSeen() map[int32]onSeen {
 		unix.SYS_SENDFILE:        {0, nil},
 		unix.SYS_SPLICE:          {2, nil},
 		unix.SYS_COPY_FILE_RANGE: {2, nil},
-		unix.SYS_DUP:             {0, nil},
-		arch.SysDup2:             {0, (*request).renumbered},
-		unix.SYS_DUP3:            {0, (*request).renumbered},
-		unix.SYS_FCNTL:           {0, nil}, // F_DUPFD
-		unix.SYS_MMAP:            {4, nil}, // MAP_SHARED: what cannot be written now can after mprotect(2)
+		unix.SYS_DUP:             {0, (*request).duplicated},
+		arch.SysDup2:             {0, (*request).duplicated},
+		unix.SYS_DUP3:            {0, (*request).duplicated},
+		unix.SYS_FCNTL:           {0, (*request).duplicated}, // F_DUPFD
+		unix.SYS_MMAP:            {4, nil},                   // MAP_SHARED: what cannot be written now can after mprotect(2)
 	}
 }
 
@@ -231,9 +231,13 @@ func (r *request) controlled() (at, n int64, err error) {
 	return 0, 0, errHarmless
 }
 
-// renumbered is onSeen.part for dup2(2).
-func (r *request) renumbered() (at, n int64, err error) {
-	if r.calls.watches(r.arg(1)) {
+// duplicated is onSeen.part for dup(2) and its relatives. A shell calls one for each >>, which must not cost a copy of
+// the file. Clearing O_APPEND is announced under any number.
+func (r *request) duplicated() (at, n int64, err error) {
+	if (r.NR == arch.SysDup2 || r.NR == unix.SYS_DUP3) && r.calls.watches(r.arg(1)) {
+		return 0, 0, errHarmless
+	}
+	if info, err := r.info(int(r.TID), r.arg(0)); err == nil && info.Flags&unix.O_APPEND != 0 {
 		return 0, 0, errHarmless
 	}
 	return 0, 0, errAll
@@ -312,7 +316,7 @@ func passedDescriptors(control []byte) (fds []int) {
 
 // noteTaken notes the file of pidfd_getfd(2).
 func (r *request) noteTaken() {
-	if info, err := r.info(int(r.TID), r.arg(0)); err == nil && info.PID > 0 && r.refilter.now.Load().watchedAnywhere(r.arg(1)) {
+	if info, err := r.info(int(r.TID), r.arg(0)); err == nil && info.PID > 0 && r.refilter.now.Load().union.watch(r.arg(1)) {
 		r.noteAll(info.PID, r.arg(1))
 	}
 }

@@ -66,11 +66,11 @@ func TestWaysToWrite(t *testing.T) {
 	}
 	for way, blocks := range map[string]int64{
 		"write": 3, "write only": 3, "writev": 4, "pwritev": 4, "pwritev2": 4, "ftruncate": 3, "hole": 3, "longer": 1,
-		"stdio": 3, "timer": 3, "inherited": 3, "private map": 3, "messages": 1, "many files": 3,
+		"stdio": 3, "timer": 3, "inherited": 3, "private map": 3, "messages": 1, "many files": 3, "last number": 3,
 
 		"dup": whole, "dup2": whole, "dup3": whole, "F_DUPFD": whole, "F_DUPFD_CLOEXEC": whole, "pidfd_getfd": whole, "sent": whole,
 		"proc": whole, "sendfile": whole, "copy_file_range": whole, "splice": whole, "shared map": whole, "aio": whole,
-		"low limit": whole, "standard stream": whole, "crowded": whole,
+		"low limit": whole, "standard stream": whole, "crowded": whole, "no number": whole,
 	} {
 		try(way, blocks)
 	}

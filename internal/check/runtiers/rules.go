@@ -42,6 +42,7 @@ var concerns = map[string][]string{
 	},
 	"journal/ internal/aside/ internal/sigtrace/ internal/engine/undo/": {
 		"journal *", "journal/witness *", "internal/check/e2e TestSamePromisesAtOtherSites", "internal/check/cpython *", "internal/check/e2e Test*File*", "cmd/lam/internal/batch Test*Killed*",
+		"internal/check/e2e TestLateStepsRollBack",
 	},
 	"cmd/lam/internal/batch/ cmd/lam/internal/batchjobs/ cmd/lam/internal/script/ cmd/lam/internal/slurm/ cmd/lam/internal/solo/ cmd/lam/internal/step/": {
 		"cmd/lam/internal/batch *", "cmd/lam/internal/script *", "cmd/lam/internal/slurm *", "internal/check/schedulers *", "internal/check/workflows *",

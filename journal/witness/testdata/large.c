@@ -56,6 +56,8 @@ int main(int argc, char **argv) {
   WAY("timer") need(sigaction(SIGALRM, &(struct sigaction){.sa_handler = ring}, NULL) == 0);
   WAY("standard stream") close(0);
   WAY("many files") for (int i = 0; i < 64; i++) need(open("other", O_RDWR | O_CREAT, 0644) >= 0);
+  WAY("last number") for (int n = 920; n < 983; n++) need(dup2(source, n) == n);
+  WAY("no number") for (int n = 920; n <= 983; n++) need(dup2(source, n) == n);
   WAY("crowded") { // another thread's next number but one is among those that are announced
     for (int n = 3; n < 930; n++) need(dup2(source, n) == n);
     close(888);
@@ -69,6 +71,8 @@ int main(int argc, char **argv) {
   WAY("low limit") put(fd);
   WAY("timer") put(fd);
   WAY("many files") put(fd);
+  WAY("last number") put(fd);
+  WAY("no number") put(fd);
   WAY("write only") put(fd);
   WAY("write") need(write(fd, text, 20) == 20);
   WAY("writev") need(writev(fd, parts, 3) == BLOCK + 7);
