@@ -188,13 +188,14 @@ func (k *keeping) keepContents(e *epoch, s *spot, w Writer, again, announced boo
 
 func (k *keeping) takeQuick(bytes int64) bool { return take(&k.left, bytes) }
 
-// take subtracts from a budget, if that is enough.
+// take subtracts from a budget, if that is enough. A request that is too large does not make a concurrent one fail.
 func take(budget *atomic.Int64, n int64) bool {
-	if budget.Add(-n) < 0 {
-		budget.Add(n)
-		return false
+	for left := budget.Load(); left >= n; left = budget.Load() {
+		if budget.CompareAndSwap(left, left-n) {
+			return true
+		}
 	}
-	return true
+	return false
 }
 
 // mayCopy takes bytes from what is copied at an epoch beyond the quick limits: a longer checkpoint is better than
