@@ -166,7 +166,7 @@ func (f *Frozen) clone(ctx context.Context, a *CloneArgs) (int, error) {
 	if err := f.sys.Check("inject "+syscallName(nr), f.PID); err != nil {
 		return 0, err
 	}
-	if err := f.writeBatch(b.data, b.calls); err != nil {
+	if err := f.writeBatch(ctx, th, b.data, b.calls); err != nil {
 		return 0, err
 	}
 	if err := f.setOptions(th.TID, forkEvents); err != nil {
@@ -240,7 +240,7 @@ func (f *Frozen) exec(ctx context.Context, path string, argv, env []string) erro
 	if err := f.sys.Check("inject execve", f.PID); err != nil {
 		return err
 	}
-	if err := f.writeBatch(b.data, b.calls); err != nil {
+	if err := f.writeBatch(ctx, th, b.data, b.calls); err != nil {
 		return err
 	}
 	if err := f.setOptions(th.TID, unix.PTRACE_O_TRACEEXEC); err != nil {

@@ -95,7 +95,7 @@ func (f *Frozen) forkFrom(ctx context.Context, b *Batch, options int, flags uint
 	if err := f.sys.Check("inject clone", f.PID); err != nil {
 		return nil, err
 	}
-	if err := f.writeBatch(b.data, calls); err != nil {
+	if err := f.writeBatch(ctx, b.th, b.data, calls); err != nil {
 		return nil, err
 	}
 	if err := f.setOptions(b.th.TID, options); err != nil {

@@ -220,7 +220,7 @@ func (f *Frozen) withoutStub(maps []procfs.Map) []procfs.Map {
 	if f.stub == 0 {
 		return maps
 	}
-	return slices.DeleteFunc(maps, func(m procfs.Map) bool { return m.Start < f.stub+stubSize && m.End > f.stub })
+	return slices.DeleteFunc(maps, func(m procfs.Map) bool { return m.Start < f.stub+stubReach && m.End > f.stub })
 }
 
 // Settle does part of the work of Thaw early, before other processes are running again: it unmaps

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -88,11 +89,11 @@ func (b *Batch) Words(w ...uint64) uint64 {
 	return b.Bytes(p)
 }
 
-// Alloc reserves n zero bytes and returns their address. About 760 KB are available in total;
+// Alloc reserves n zero bytes and returns their address. Almost 1 GiB is available in total;
 // beyond that, Run fails.
 func (b *Batch) Alloc(n int) uint64 {
 	at := (len(b.data) + 15) &^ 15
-	if at+n > stubCalls-stubData && b.err == nil {
+	if at+n > stubReach-stubData && b.err == nil {
 		b.err = errorf(b.f.PID, "inject: %d bytes of data do not fit", at+n)
 	}
 	b.data = append(b.data, make([]byte, at+n-len(b.data))...)
@@ -120,8 +121,8 @@ func (b *Batch) Read(addr uint64, n int) ([]byte, error) {
 }
 
 // Run carries the calls out in order and stops at the first that fails; later
-// ones are not Done. The batch is empty afterwards; its data remains valid, so
-// that more calls can follow.
+// ones are not Done. The batch is empty afterwards; its addresses remain valid, so
+// that more calls can follow. Each Run starts from the data as it was stored.
 //
 // Expected errors: *kernel.Error of the failed call; kernel.ErrGone;
 // kernel.ErrTimeout; ErrUnsupported.
@@ -163,12 +164,12 @@ func (b *Batch) run(ctx context.Context, strict bool) error {
 	calls := b.calls
 	b.calls = nil
 	return b.f.t.Do(func() error {
-		for len(calls) > 0 {
-			n := min(len(calls), maxRecords)
-			if err := b.f.runCalls(ctx, b.th, b.data, calls[:n], strict); err != nil {
+		data := b.data
+		for part := range slices.Chunk(calls, maxRecords) {
+			if err := b.f.runCalls(ctx, b.th, data, part, strict); err != nil {
 				return err
 			}
-			calls = calls[n:]
+			data = nil // the data area now holds answers
 		}
 		return nil
 	})
@@ -178,7 +179,7 @@ func (b *Batch) run(ctx context.Context, strict bool) error {
 func (f *Frozen) runCalls(ctx context.Context, th *Thread, data []byte, calls []*Call, strict bool) error {
 	refused := f.checkCalls(&calls)
 	if len(calls) > 0 {
-		if err := f.writeBatch(data, calls); err != nil {
+		if err := f.writeBatch(ctx, th, data, calls); err != nil {
 			return err
 		}
 		left, err := f.runStub(ctx, th, uint64(len(calls)), strict, func(int) (bool, error) { return false, nil })
@@ -214,7 +215,10 @@ func (f *Frozen) checkCalls(calls *[]*Call) error {
 	return nil
 }
 
-func (f *Frozen) writeBatch(data []byte, calls []*Call) error {
+func (f *Frozen) writeBatch(ctx context.Context, th *Thread, data []byte, calls []*Call) error {
+	if err := growStub(ctx, f, th, len(data)); err != nil {
+		return err
+	}
 	rec := make([]byte, 0, recordSize*len(calls))
 	for _, c := range calls {
 		rec = binary.LittleEndian.AppendUint64(rec, c.Nr)

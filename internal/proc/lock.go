@@ -15,10 +15,9 @@ type LockAsk struct {
 
 // AskLock adds the query to b. The result reflects the time when the stub was mapped.
 func AskLock(b *Batch) *LockAsk {
-	const last = stubSize - arch.PageSize // an unused page
 	q := &LockAsk{at: b.Alloc(1)}
-	b.Call(unix.SYS_MINCORE, b.f.stub+last, arch.PageSize, q.at)
-	q.drop = b.Call(unix.SYS_MADVISE, b.f.stub+last, arch.PageSize, unix.MADV_DONTNEED) // EINVAL: it is locked
+	b.Call(unix.SYS_MINCORE, b.f.stub+stubUntouched, arch.PageSize, q.at)
+	q.drop = b.Call(unix.SYS_MADVISE, b.f.stub+stubUntouched, arch.PageSize, unix.MADV_DONTNEED) // EINVAL: it is locked
 	return q
 }
 

@@ -16,16 +16,19 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
-// Layout of the stub: code, data of the caller, call records. It is mapped
-// lazily by the kernel, so unused parts cost nothing.
+// Layout of the stub: code, a page that is never touched, call records, data of the caller. It is mapped
+// lazily by the kernel, so unused parts cost nothing. It starts small, as it counts against RLIMIT_AS and,
+// after mlockall(2), against RLIMIT_MEMLOCK.
 const (
-	stubSize   = 1 << 20
-	stubSpare  = 1 << 10       // offset of the data of fetch, which may run between the steps of a batch
-	stubData   = arch.PageSize // offset of the data area
-	stubCalls  = 768 << 10
-	recordSize = 64 // number, six arguments, result: 8 bytes each
-	maxRecords = (stubSize - stubCalls) / recordSize
-	sigTrapBit = 1 << (uint(unix.SIGTRAP) - 1)
+	stubSize      = 1 << 20       // at first
+	stubReach     = 1 << 30       // the addresses that are kept free for growStub
+	stubSpare     = 1 << 10       // offset of the data of fetch, which may run between the steps of a batch
+	stubUntouched = arch.PageSize // offset of the page of AskLock
+	stubCalls     = 2 * arch.PageSize
+	stubData      = stubCalls + maxRecords*recordSize
+	recordSize    = 64 // number, six arguments, result: 8 bytes each
+	maxRecords    = 4096
+	sigTrapBit    = 1 << (uint(unix.SIGTRAP) - 1)
 )
 
 // Avoid keeps the stub out of ranges, where something will be mapped before
@@ -34,7 +37,7 @@ const (
 // Expected errors: as for Batch.Run.
 func (f *Frozen) Avoid(ctx context.Context, ranges []kernel.Range) error {
 	f.avoid = append(f.avoid, ranges...)
-	stub := kernel.Range{Start: f.stub, End: f.stub + stubSize}
+	stub := kernel.Range{Start: f.stub, End: f.stub + stubReach}
 	if f.stub == 0 || !slices.ContainsFunc(ranges, func(r kernel.Range) bool { return r.Start < stub.End && stub.Start < r.End }) {
 		return nil
 	}
@@ -87,7 +90,7 @@ func (f *Frozen) ensureStub(ctx context.Context, th *Thread) error {
 	if err := f.findGadget(maps); err != nil {
 		return err
 	}
-	addr, err := hole(maps, f.avoid, stubSize)
+	addr, err := hole(maps, f.avoid, stubReach)
 	if err != nil {
 		return errorf(f.PID, "inject: %w", err)
 	}
@@ -111,6 +114,19 @@ func (f *Frozen) ensureStub(ctx context.Context, th *Thread) error {
 		return errors.Join(err, f.dropStub(ctx))
 	}
 	return nil
+}
+
+// growStub makes room for n bytes in the data area. What lay beyond stubSize is lost.
+func growStub(ctx context.Context, f *Frozen, th *Thread, n int) error {
+	if stubData+n <= stubSize {
+		return nil
+	}
+	ret, err := f.step(ctx, th, unix.SYS_MMAP, f.stub+stubSize, uint64(stubData+n-stubSize), unix.PROT_READ|unix.PROT_WRITE,
+		unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_FIXED|unix.MAP_NORESERVE, ^uint64(0), 0)
+	if errno := Errno(ret); err == nil && errno != 0 {
+		err = &kernel.Error{Op: "inject mmap", PID: f.PID, Errno: errno}
+	}
+	return err
 }
 
 // trapPending refuses a thread that blocks SIGTRAP while one is pending: injected calls end with
@@ -145,7 +161,7 @@ func (f *Frozen) dropStub(ctx context.Context) error {
 	}
 	var ret int64
 	err := twice(func() (err error) {
-		ret, err = f.step(ctx, f.Threads[0], unix.SYS_MUNMAP, f.stub, stubSize)
+		ret, err = f.step(ctx, f.Threads[0], unix.SYS_MUNMAP, f.stub, stubReach)
 		return err
 	})
 	if errors.Is(err, kernel.ErrGone) {
