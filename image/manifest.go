@@ -305,7 +305,7 @@ func (m *Manifest) validateProcess(p *Process) error {
 		}
 		last = f.Num
 	}
-	return nil
+	return checkErased(m, p)
 }
 
 func (m *Manifest) validateDescription(d *Description) error {

@@ -1,8 +1,10 @@
 package process
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -74,15 +76,18 @@ func owners(have, want *image.Process) []change {
 		}
 		list = append(list, c)
 	}
+	now := make(map[int]image.FileOwner, len(have.Owners))
 	for _, o := range have.Owners {
-		if !slices.ContainsFunc(want.Owners, func(w image.FileOwner) bool { return w.FD == o.FD }) {
-			set(image.FileOwner{FD: o.FD, Type: o.Type})
-		}
+		now[o.FD] = o
 	}
 	for _, o := range want.Owners {
-		if !slices.Contains(have.Owners, o) {
+		if o != cmp.Or(now[o.FD], image.FileOwner{FD: o.FD}) {
 			set(o)
 		}
+		delete(now, o.FD)
+	}
+	for _, fd := range slices.Sorted(maps.Keys(now)) {
+		set(image.FileOwner{FD: fd, Type: now[fd].Type})
 	}
 	return list
 }

@@ -280,6 +280,7 @@ func (t *Table) Describe(images map[int]*image.Process) []image.Description {
 		for _, o := range of[pid] {
 			im.FDs = append(im.FDs, image.FD{Num: o.Num, CloExec: o.Info.Flags&unix.O_CLOEXEC != 0, Desc: o.Desc})
 		}
+		addUnowned(im, of[pid])
 	}
 	t.DescribeTerminals(images)
 	t.describeServers()
@@ -288,6 +289,19 @@ func (t *Table) Describe(images map[int]*image.Process) []image.Description {
 		descs[i] = d.Description
 	}
 	return descs
+}
+
+// addUnowned records the descriptors with O_ASYNC that have no owner. An image without such an entry has lost it.
+func addUnowned(im *image.Process, list []*fdkind.Descriptor) {
+	owned := map[int]bool{}
+	for _, o := range im.Owners {
+		owned[o.FD] = true
+	}
+	for _, o := range list {
+		if o.Info.Flags&unix.O_ASYNC != 0 && !owned[o.Num] {
+			im.Owners = append(im.Owners, image.FileOwner{FD: o.Num})
+		}
+	}
 }
 
 // noteNameless notes the deleted files that are open for writing. Mappings are examined while
