@@ -110,16 +110,17 @@ func checkTimers(im *image.Process) error {
 // the timers with their remaining time.
 func posixTimers(have, want *image.Process) []change {
 	var gone, list []change
+	live, wanted := indexTimers(have), indexTimers(want)
 	for _, t := range have.PTimers {
-		if !slices.ContainsFunc(want.PTimers, func(w image.PosixTimer) bool { return sameTimer(w, t) }) {
+		if w, ok := wanted[t.ID]; !ok || !sameTimer(w, t) {
 			gone = append(gone, ask(0, fmt.Sprintf("timer %d", t.ID), unix.SYS_TIMER_DELETE, num(t.ID)))
 		}
 	}
 	sorted := slices.SortedFunc(slices.Values(want.PTimers), func(a, b image.PosixTimer) int { return a.ID - b.ID })
 	for _, t := range sorted {
 		what := fmt.Sprintf("timer %d", t.ID)
-		k := slices.IndexFunc(have.PTimers, func(h image.PosixTimer) bool { return sameTimer(h, t) })
-		if k < 0 {
+		now, exists := live[t.ID]
+		if exists = exists && sameTimer(now, t); !exists {
 			// A thread clock refers to the thread that creates the timer: linux/posix-timers.h.
 			by := 0
 			if t.Clock == threadClock && t.Notify&4 != 0 {
@@ -130,7 +131,7 @@ func posixTimers(have, want *image.Process) []change {
 			}})
 		}
 		armed := t.ValueNS != 0 || t.IntervalNS != 0
-		if k >= 0 && !armed && have.PTimers[k].ValueNS == 0 {
+		if exists && !armed && now.ValueNS == 0 {
 			continue
 		}
 		c := ask(0, what, unix.SYS_TIMER_SETTIME, num(t.ID), num(0), words(
@@ -139,6 +140,14 @@ func posixTimers(have, want *image.Process) []change {
 		list = append(list, c)
 	}
 	return append(gone, list...)
+}
+
+func indexTimers(p *image.Process) map[int]image.PosixTimer {
+	byID := make(map[int]image.PosixTimer, len(p.PTimers))
+	for _, t := range p.PTimers {
+		byID[t.ID] = t
+	}
+	return byID
 }
 
 // sameTimer reports whether a and b were created alike, with the same id.
@@ -152,7 +161,7 @@ func sameTimer(a, b image.PosixTimer) bool {
 // Source: PR_TIMER_CREATE_RESTORE_IDS, Linux 6.15. Older kernels count ids upwards per process, so
 // creating and deleting timers reaches any id in a new process.
 func createTimer(ctx context.Context, b *proc.Batch, t image.PosixTimer) error {
-	const restoreIDs, tries = 77, 1 << 16
+	const restoreIDs, idsAtOnce = 77, 1 << 14
 	event := b.Words(t.Value, uint64(uint32(t.Signal))|uint64(uint32(t.Notify))<<32, uint64(uint32(t.TID)), 0, 0, 0, 0, 0)
 	id := b.Bytes(binary.LittleEndian.AppendUint32(nil, uint32(t.ID)))
 	chosen := kernel.TimerIDs.Available()
@@ -164,7 +173,7 @@ func createTimer(ctx context.Context, b *proc.Batch, t image.PosixTimer) error {
 	if err := cmp.Or(b.RunAll(ctx), create.Err()); err != nil {
 		return err
 	}
-	for range tries {
+	for last := -1; ; {
 		raw, err := b.Read(id, 4)
 		if err != nil {
 			return err
@@ -176,11 +185,14 @@ func createTimer(ctx context.Context, b *proc.Batch, t image.PosixTimer) error {
 		if chosen {
 			return fmt.Errorf("%w: the kernel gave it the id %d", image.ErrMismatch, got)
 		}
-		if int(got) > t.ID { // the process has had that id before
+		if int(got) > t.ID || int(got) <= last { // the process has had that id before, or ids do not count upwards
 			break
 		}
-		b.Call(unix.SYS_TIMER_DELETE, uint64(got))
-		b.Call(unix.SYS_TIMER_CREATE, uint64(t.Clock), event, id)
+		last = int(got)
+		for i := range min(t.ID-last, idsAtOnce) {
+			b.Call(unix.SYS_TIMER_DELETE, uint64(last+i))
+			b.Call(unix.SYS_TIMER_CREATE, uint64(t.Clock), event, id)
+		}
 		if err := b.Run(ctx); err != nil {
 			return err
 		}
