@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/proc/proctree"
+	"github.com/lampause/lampause/process"
 )
 
 // family is the skeleton of the processes that come from one seed.
@@ -29,6 +30,9 @@ func (b *builder) skeleton(ctx context.Context, seed *proc.Frozen, nth int, memb
 	steps, err := proctree.Plan(members, proctree.OuterSession(b.tree))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", image.ErrMismatch, err)
+	}
+	if err := process.LiftLimits(ctx, seed); err != nil {
+		return nil, fmt.Errorf("seed: %w", err)
 	}
 	k := &family{b: b, spare: b.freePID(nth), frozen: map[int]*proc.Frozen{0: seed}, byPID: map[int]*rebuilt{}}
 	defer func() {

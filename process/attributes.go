@@ -294,3 +294,23 @@ func setLimit(ctx context.Context, f *proc.Frozen, th *proc.Thread, l image.Rlim
 	low := unix.Rlimit{Cur: min(l.Cur, has.Max), Max: min(l.Max, has.Max)}
 	return errors.Join(fmt.Errorf("%d, and not %d: %w", low.Cur, l.Cur, err), unix.Prlimit(f.PID, l.Resource, &low, nil))
 }
+
+// LiftLimits raises the soft limits of a seed that bound what its clones can be given: the program may have raised
+// its own. Restore sets the limits of the image when everything is in place.
+//
+// Expected errors: those of proc.Batch.Run.
+func LiftLimits(ctx context.Context, seed *proc.Frozen) error {
+	limits, err := proc.ReadLimits(seed.PID)
+	if err != nil {
+		return err
+	}
+	b := seed.Batch(seed.Leader())
+	for _, resource := range []uint64{
+		unix.RLIMIT_NOFILE, unix.RLIMIT_NPROC, unix.RLIMIT_SIGPENDING, unix.RLIMIT_MEMLOCK, unix.RLIMIT_AS, unix.RLIMIT_DATA,
+	} {
+		if l := limits[resource]; l.Cur < l.Max {
+			b.Call(unix.SYS_PRLIMIT64, 0, resource, b.Words(l.Max, l.Max), 0)
+		}
+	}
+	return b.RunAll(ctx) // a hard limit above fs.nr_open is refused, and few programs need it
+}
