@@ -94,8 +94,8 @@ func (b *builder) openAsObject(path string, write bool) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	b.objects = append(b.objects, os.NewFile(uintptr(fd), path))
-	return len(b.objects), nil
+	id := b.objects.addID()
+	return id, b.objects.put(id, os.NewFile(uintptr(fd), path))
 }
 
 // openInContainer opens description id, which is a file or a namespace of its container.

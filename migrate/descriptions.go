@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -26,10 +25,7 @@ func (b *builder) closeDescriptions() {
 }
 
 func (b *builder) closeObjects() {
-	for _, f := range b.objects {
-		_ = f.Close() //nolint:errcheck // nil, memory, or a file that is checked by its reader
-	}
-	b.objects = nil
+	_ = b.objects.store.Close() //nolint:errcheck // memory, or files that are checked by their readers
 }
 
 // newDescriptions prepares the descriptions of the image. Files that buildPlaces made count as
@@ -48,7 +44,7 @@ func (b *builder) newDescriptions() *process.Descriptions {
 		Undone: func(path string) bool {
 			return b.placed(path) || image.ContainerOnly(path) || b.cfg.Undone != nil && b.cfg.Undone(path)
 		},
-		Object: b.openObject, PID: b.pidOf, Note: b.note, Permit: b.cfg.Permit, Guard: guard,
+		PID: b.pidOf, Note: b.note, Permit: b.cfg.Permit, Guard: guard,
 	}
 }
 
@@ -98,18 +94,15 @@ func (b *builder) openPath(path string, flags int, mode uint32) (int, error) {
 }
 
 // openObject opens a file that exists only in the image, as a separate description.
-func (b *builder) openObject(id int) (int, error) {
+func (b *builder) openObject(ctx context.Context, id int) (int, error) {
 	d := b.m.Description(id)
 	// The kernel executes no file that is open for writing, but does not count the description
 	// that memfd_create(2) returns.
-	first := slices.IndexFunc(b.m.Descriptions, func(x image.Description) bool {
-		return x.Object == d.Object && x.Kind == image.FDMemfd && x.Flags&(unix.O_ACCMODE|unix.O_SYNC) == unix.O_RDWR
-	})
-	if first == id-1 {
-		return unix.FcntlInt(b.objects[d.Object-1].Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	if !b.memfds[d.Object] && d.Kind == image.FDMemfd && d.Flags&(unix.O_ACCMODE|unix.O_SYNC) == unix.O_RDWR {
+		b.memfds[d.Object] = true
+		return b.objects.dup(ctx, d.Object)
 	}
-	path := fmt.Sprintf("/proc/self/fd/%d", b.objects[d.Object-1].Fd())
-	return unix.Open(path, d.OpenFlags()&^unix.O_NOFOLLOW, 0) // the path is a link
+	return b.objects.reopen(ctx, d.Object, d.OpenFlags())
 }
 
 // pidOf returns the process that a pidfd refers to. For a process that had ended and was reaped, that

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
@@ -34,11 +35,11 @@ func (b *builder) layout(ctx context.Context, p *rebuilt) error {
 	if err := p.f.Exec(ctx, path, []string{p.img.Comm}, nil); err != nil {
 		return err
 	}
-	return process.LayoutAnew(ctx, p.f, p.img, b.backing())
+	return process.LayoutAnew(ctx, p.f, p.img, b.backing(ctx))
 }
 
 // backing is what the mappings of the processes are made from.
-func (b *builder) backing() process.Backing {
+func (b *builder) backing(ctx context.Context) process.Backing {
 	return process.Backing{
 		VDSO: b.vdso,
 		File: func(*image.MappedFile) error { return nil }, // compared before anything began
@@ -46,8 +47,9 @@ func (b *builder) backing() process.Backing {
 			if s := b.segment(id); s != nil {
 				return -1, &s.ID, nil
 			}
-			return int(b.objects[id-1].Fd()), nil, nil
+			return b.objects.file(id).FD(), nil, nil
 		},
+		Borrow: func(ids []int, use func() error) error { return b.objects.borrow(ctx, ids, use) },
 	}
 }
 
@@ -60,10 +62,15 @@ func (b *builder) executable(ctx context.Context, p *rebuilt) (string, error) {
 	}
 	b.late.Lock()
 	defer b.late.Unlock()
-	if err := b.reopenReadOnly(id); err != nil {
+	if err := b.reopenReadOnly(ctx, id); err != nil {
 		return "", err
 	}
-	theirs, err := p.f.Receive(ctx, []int{int(b.objects[id-1].Fd())})
+	ours, err := b.objects.dup(ctx, id)
+	if err != nil {
+		return "", err
+	}
+	defer unix.Close(ours)
+	theirs, err := p.f.Receive(ctx, []int{ours})
 	if err != nil {
 		return "", err
 	}
@@ -71,17 +78,16 @@ func (b *builder) executable(ctx context.Context, p *rebuilt) (string, error) {
 }
 
 // reopenReadOnly prepares object id for execve(2), which refuses a file that is open for writing.
-func (b *builder) reopenReadOnly(id int) error {
+func (b *builder) reopenReadOnly(ctx context.Context, id int) error {
 	if b.readOnly[id] {
 		return nil
 	}
-	old := b.objects[id-1]
-	f, err := os.Open(fmt.Sprintf("/proc/self/fd/%d", old.Fd()))
+	fd, err := b.objects.reopen(ctx, id, unix.O_RDONLY|unix.O_CLOEXEC)
 	if err != nil {
 		return err
 	}
-	b.objects[id-1], b.readOnly[id] = f, true
-	return old.Close()
+	b.readOnly[id] = true
+	return b.objects.put(id, os.NewFile(uintptr(fd), "program"))
 }
 
 // fill stores the image's pages in the process, except those in the ascending ranges of held.

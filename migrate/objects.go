@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
@@ -22,7 +23,8 @@ import (
 // buildObjects makes the memory and files that only the image has, with their
 // contents.
 func (b *builder) buildObjects(ctx context.Context) error {
-	b.objects = make([]*os.File, len(b.m.Objects))
+	b.objects.store, b.objects.files = fdstore.New(b.cfg.Sys), make([]*fdstore.File, len(b.m.Objects))
+	b.readOnly, b.memfds = map[int]bool{}, map[int]bool{}
 	carried, executed := carriedFiles(b.m), map[int]bool{}
 	for i := range b.m.Processes {
 		if p := &b.m.Processes[i]; p.ExeObject == 0 {
@@ -45,13 +47,15 @@ func (b *builder) buildObjects(ctx context.Context) error {
 		}
 		f, err := b.makeObject(ctx, i+1, o)
 		if err == nil {
-			b.objects[i] = f
-			err = b.fillObject(ctx, f, i+1, o)
+			if err = b.fillObject(ctx, f, i+1, o); err == nil && executed[i+1] {
+				err = unix.Fchmod(int(f.Fd()), o.Mode)
+			}
+			err = errors.Join(err, b.objects.put(i+1, f))
 		}
 		if err == nil && executed[i+1] {
-			err = errors.Join(unix.Fchmod(int(f.Fd()), o.Mode), b.reopenReadOnly(i+1))
-		} else if err == nil && o.Kind == image.ObjectSpare { // opened by its path; there may be thousands
-			b.objects[i], err = nil, f.Close()
+			err = b.reopenReadOnly(ctx, i+1)
+		} else if err == nil && o.Kind == image.ObjectSpare { // opened by its path
+			err = b.objects.file(i + 1).Close()
 		}
 		if err != nil {
 			return fmt.Errorf("object %d (%s %s): %w", i+1, o.Kind, o.Name, err)

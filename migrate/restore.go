@@ -118,7 +118,7 @@ func Restore(ctx context.Context, cfg Config, r *image.Reader) (_ *Restored, err
 	ctx, task := meter.Begin(ctx, meter.Load, r.MemoryBytes())
 	defer task.End(&err)
 	cfg.Workers = max(0, cfg.Workers)
-	b := &builder{cfg: cfg, r: r, m: r.Manifest(), out: &Restored{Times: map[string]time.Duration{}}, readOnly: map[int]bool{}, restored: map[string]bool{}}
+	b := &builder{cfg: cfg, r: r, m: r.Manifest(), out: &Restored{Times: map[string]time.Duration{}}, restored: map[string]bool{}}
 	b.tree, b.expected = proctree.Of(b.m.Processes), placement.Expect(b.m)
 	run := b.run
 	if cfg.Ahead != nil {
@@ -149,10 +149,11 @@ type builder struct {
 	places   []*image.Place  // what was missing, as it was made
 	restored map[string]bool // their paths, and those of the scratch files that are overwritten
 	sysv     image.SysV      // what was made of Manifest.SysV
-	objects  []*os.File      // by index of Manifest.Objects
+	objects  objectFiles     // those of Manifest.Objects first
 	descs    *process.Descriptions
 	vdso     []byte       // of the image's kernel, if it differs from this kernel's
 	readOnly map[int]bool // objects that are executed
+	memfds   map[int]bool // objects whose first description is given out
 	late     sync.Mutex   // guards descs while sessions get their terminals
 
 	mu sync.Mutex // guards out.Times, out.Bytes, out.Notes, out.procs

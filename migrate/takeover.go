@@ -44,7 +44,7 @@ func (b *builder) takeOver(ctx context.Context, s *Standby) error {
 		if s.held[p.img.PID] == nil {
 			err = b.layout(ctx, p)
 		} else if err = os.WriteFile(procfs.Path(p.f.PID, "oom_score_adj"), s.score, 0); err == nil {
-			err = process.LayoutRest(ctx, p.f, p.img, b.backing(), bulk.Is)
+			err = process.LayoutRest(ctx, p.f, p.img, b.backing(ctx), bulk.Is)
 		}
 		if err != nil {
 			return err

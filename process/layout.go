@@ -29,6 +29,15 @@ type Backing struct {
 	// Mapped, if set, is called when mappings were made, before any is written to. New pieces merge with the rest
 	// of their mapping only if it gives them the same flags.
 	Mapped func()
+	// Borrow, if set, calls use, which asks Object for a few ids. Their descriptors are not needed afterwards.
+	Borrow func(ids []int, use func() error) error
+}
+
+func (b *Backing) borrow(ids []int, use func() error) error {
+	if b.Borrow == nil {
+		return use()
+	}
+	return b.Borrow(ids, use)
 }
 
 // Layout changes the mappings of a frozen process to those of want. It writes no memory: new
@@ -118,8 +127,10 @@ func changeMaps(ctx context.Context, f *proc.Frozen, want *image.Process, steps 
 // reaches reports whether the file or object of m can be mapped again.
 func (b *Backing) reaches(m *image.Mapping) bool {
 	if m.Object != 0 {
-		_, _, err := b.Object(m.Object)
-		return err == nil
+		return b.borrow([]int{m.Object}, func() error {
+			_, _, err := b.Object(m.Object)
+			return err
+		}) == nil
 	}
 	return m.File == nil || b.File(m.File) == nil
 }
@@ -136,6 +147,16 @@ func compareMaps(want []image.Mapping, live []procfs.Map) error {
 // checkKept refuses files that have taken over the path and inode number of mapped files: the
 // mappings alone do not show that.
 func checkKept(want *image.Process, live []procfs.Map, from Backing) error {
+	type file struct {
+		path string
+		ino  uint64
+	}
+	mapped := map[file]bool{}
+	for i := range live {
+		if m := &live[i]; !m.Gone {
+			mapped[file{m.Path, m.Ino}] = true
+		}
+	}
 	last := ""
 	for i := range want.Maps {
 		f := want.Maps[i].File
@@ -143,7 +164,7 @@ func checkKept(want *image.Process, live []procfs.Map, from Backing) error {
 			continue
 		}
 		last = f.Path
-		if !slices.ContainsFunc(live, func(m procfs.Map) bool { return m.Path == f.Path && m.Ino == f.Ino && !m.Gone }) {
+		if !mapped[file{f.Path, f.Ino}] {
 			continue
 		}
 		if err := from.File(f); err != nil {

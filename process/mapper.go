@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
@@ -39,37 +40,22 @@ type mapper struct {
 	from     Backing
 	fds      map[source]uint64 // temporary descriptors of the process
 	segments map[int]int       // System V segments by object
+	attaches []mapStep         // of segments, which come last
 	lock     bool              // lock mappings that were locked in memory right away
 }
 
+// sourcesAtOnce bounds the files and objects that are open for mapping: a process can map many more than it may open.
+const sourcesAtOnce = fdstore.LeastBatch
+
 // remap carries the steps out.
-func remap(ctx context.Context, f *proc.Frozen, steps []mapStep, from Backing, lock bool) (err error) {
-	if len(steps) == 0 {
-		return nil
-	}
-	m := &mapper{f: f, from: from, fds: map[source]uint64{}, segments: map[int]int{}, lock: lock}
-	defer func() { err = errors.Join(err, m.close(ctx)) }()
-	if err := errors.Join(m.openObjects(ctx, steps), m.openFiles(ctx, steps)); err != nil {
-		return err
-	}
-	var spans, others, attaches []mapStep
-	for _, s := range steps {
-		switch {
-		case s.op == opSpan:
-			spans = append(spans, s)
-		case s.op == opMap && m.isSegment(s.to):
-			attaches = append(attaches, s)
-		default:
-			others = append(others, s)
+func remap(ctx context.Context, f *proc.Frozen, steps []mapStep, from Backing, lock bool) error {
+	m := &mapper{f: f, from: from, segments: map[int]int{}, lock: lock}
+	for _, part := range splitSteps(steps) {
+		if err := m.runPart(ctx, part); err != nil {
+			return err
 		}
 	}
-	if err := m.makeSpans(ctx, spans); err != nil {
-		return err
-	}
-	if err := m.run(ctx, others); err != nil {
-		return err
-	}
-	for _, s := range attaches { // one by one: any step may have destroyed a segment that is marked for removal
+	for _, s := range m.attaches { // one by one: any step may have destroyed a segment that is marked for removal
 		if _, _, err := from.Object(s.to.Object); err != nil {
 			return fmt.Errorf("%v: %w", &s, err)
 		}
@@ -78,6 +64,51 @@ func remap(ctx context.Context, f *proc.Frozen, steps []mapStep, from Backing, l
 		}
 	}
 	return nil
+}
+
+// splitSteps divides the result of withSpans into ascending parts that map at most sourcesAtOnce sources. No step
+// comes before the span that it lies in. Neighbours of one source stay together, and so get one open file description.
+func splitSteps(steps []mapStep) (parts [][]mapStep) {
+	open := map[source]bool{}
+	for _, s := range slices.SortedStableFunc(slices.Values(steps), func(a, b mapStep) int { return cmp.Compare(a.Start, b.Start) }) {
+		src, opens := source{}, s.maps()
+		if opens {
+			src, opens = sourceOf(s.to)
+		}
+		if len(parts) == 0 || opens && !open[src] && len(open) == sourcesAtOnce {
+			parts = append(parts, nil)
+			clear(open)
+		}
+		if opens {
+			open[src] = true
+		}
+		parts[len(parts)-1] = append(parts[len(parts)-1], s)
+	}
+	return parts
+}
+
+// runPart carries out a part from splitSteps, except for the steps that it adds to m.attaches.
+func (m *mapper) runPart(ctx context.Context, steps []mapStep) (err error) {
+	m.fds = map[source]uint64{}
+	defer func() { err = errors.Join(err, m.close(ctx)) }()
+	if err := errors.Join(m.openObjects(ctx, steps), m.openFiles(ctx, steps)); err != nil {
+		return err
+	}
+	var spans, others []mapStep
+	for _, s := range steps {
+		switch {
+		case s.op == opSpan:
+			spans = append(spans, s)
+		case s.op == opMap && m.isSegment(s.to):
+			m.attaches = append(m.attaches, s)
+		default:
+			others = append(others, s)
+		}
+	}
+	if err := m.makeSpans(ctx, spans); err != nil {
+		return err
+	}
+	return m.run(ctx, others)
 }
 
 // makeSpans maps spans, and gives each an anon_vma by a write. That fails only beyond the end of a file.
@@ -234,6 +265,17 @@ func advise(want, now []string) []int {
 
 // openObjects gives the process the shared memory that it maps.
 func (m *mapper) openObjects(ctx context.Context, steps []mapStep) error {
+	var ids []int
+	for _, s := range steps {
+		if s.maps() && s.to.Object != 0 && !slices.Contains(ids, s.to.Object) {
+			ids = append(ids, s.to.Object)
+		}
+	}
+	return m.from.borrow(ids, func() error { return m.passObjects(ctx, steps) })
+}
+
+// passObjects is openObjects while the objects are borrowed.
+func (m *mapper) passObjects(ctx context.Context, steps []mapStep) error {
 	var keys []source
 	var ours []int
 	for i := range steps {

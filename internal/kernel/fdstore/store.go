@@ -29,6 +29,9 @@ const (
 	shareLeast = 8
 )
 
+// LeastBatch is Store.Batch under the lowest limit.
+const LeastBatch = 2 * shareLeast
+
 // Store owns files. It is safe for concurrent use, but see Trim.
 type Store struct {
 	// Dup fetches the files of At, as kernel.DupAll does. It may be replaced before the first use.

@@ -73,7 +73,17 @@ func (u *processRollback) openNamed(id int, o *object.Object) (int, error) {
 	return image.OpenPath(procfs.Root(u.p.PID), o.Name, unix.O_RDWR, 0)
 }
 
-// holdObject keeps fd until the mappings are made.
+// borrowObjects calls use, and closes the objects that it has opened.
+func (u *processRollback) borrowObjects(_ []int, use func() error) error {
+	err := use()
+	for _, fd := range u.held {
+		err = errors.Join(err, unix.Close(fd))
+	}
+	u.held = nil
+	return err
+}
+
+// holdObject keeps fd until borrowObjects returns.
 func (u *processRollback) holdObject(fd int, err error) (int, *int, error) {
 	if err != nil {
 		return -1, nil, fmt.Errorf("shared memory was unmapped since the epoch: %w", err)

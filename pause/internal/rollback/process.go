@@ -46,17 +46,13 @@ func (u *processRollback) layout(ctx context.Context) error {
 		}
 		from := process.Backing{
 			File: u.sameFile, Object: func(id int) (int, *int, error) { return u.object(ctx, id) },
-			Cache: &u.since.Maps, Mapped: func() { u.rb.pool.Track(ctx, u.p) },
+			Cache: &u.since.Maps, Mapped: func() { u.rb.pool.Track(ctx, u.p) }, Borrow: u.borrowObjects,
 		}
 		if err := process.Layout(ctx, f, &u.c.Image, from); err != nil {
 			return fmt.Errorf("mappings: %w", err)
 		}
 		return nil
 	})
-	for _, fd := range u.held {
-		err = errors.Join(err, unix.Close(fd))
-	}
-	u.held = nil
 	u.times["mappings"] = timing.MS(time.Since(begin))
 	if err != nil {
 		return err
