@@ -60,7 +60,7 @@ func registered(t *Inventory, o *Descriptor) ([]*Descriptor, error) {
 			return order == 0 || err != nil
 		}
 		holds := func(d *Description) bool { return d.Holders[0].Stat.Ino == e.Ino && is(d.Holders[0]) }
-		if x := t.Find(o.P.PID, e.FD); x != nil && is(x) {
+		if x := t.Find(o.P.PID, e.FD); x != nil && (isSocketOf(x, e) || is(x)) {
 			out[i] = x
 		} else if k := slices.IndexFunc(t.Descs, holds); k >= 0 {
 			out[i] = t.Descs[k].Holders[0]
@@ -70,6 +70,14 @@ func registered(t *Inventory, o *Descriptor) ([]*Descriptor, error) {
 		}
 	}
 	return out, nil
+}
+
+// isSocketOf reports whether x is the socket of an entry. A socket has only one description, so that needs no
+// kcmp(2), which walks the whole set.
+func isSocketOf(x *Descriptor, e procfs.EpollTarget) bool {
+	const minorBits = 20 // linux/kdev_t.h
+	dev := uint64(unix.Major(x.Stat.Dev))<<minorBits | uint64(unix.Minor(x.Stat.Dev))
+	return x.Format() == unix.S_IFSOCK && x.Info.Flags&unix.O_PATH == 0 && x.Stat.Ino == e.Ino && dev == e.Dev
 }
 
 // removable reports whether every entry of the epoll set o belongs to a descriptor that its process

@@ -125,7 +125,7 @@ func hasEnded(o *Descriptor, link string) bool {
 }
 
 func hasInode(t *Inventory, ino uint64) bool {
-	return slices.ContainsFunc(t.Files, func(x *Descriptor) bool { return x.Stat.Ino == ino && x.Format() == unix.S_IFSOCK })
+	return slices.ContainsFunc(t.withInode(ino), func(x *Descriptor) bool { return x.Format() == unix.S_IFSOCK })
 }
 
 // givenBy reports whether an ancestor of pid has the file as well: then the program was started with

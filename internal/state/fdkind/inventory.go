@@ -153,6 +153,21 @@ type Inventory struct {
 	waiting  map[uint64]bool                  // unix sockets that wait to be accepted
 	queues   queueDir
 	netlinks []uint64 // inodes of netlink sockets that are obstacles
+
+	byIno   map[uint64][]*Descriptor // see withInode
+	indexed int                      // how many of Files are in byIno
+}
+
+// withInode returns the descriptors whose files have an inode number, on any device.
+func (t *Inventory) withInode(ino uint64) []*Descriptor {
+	if t.byIno == nil {
+		t.byIno = map[uint64][]*Descriptor{}
+	}
+	for _, o := range t.Files[t.indexed:] {
+		t.byIno[o.Stat.Ino] = append(t.byIno[o.Stat.Ino], o)
+	}
+	t.indexed = len(t.Files)
+	return t.byIno[ino]
 }
 
 // Survey has the kinds look at Files, from the last to the first: a kind may use the findings of

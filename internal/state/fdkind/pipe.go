@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/job"
 )
 
 var pipeKind = Kind{
@@ -68,6 +69,10 @@ func capturePipe(t *Inventory, d *Description, o *Descriptor) error {
 			return nil
 		}
 		d.Pipe.Data, err = peekPipe(o.Path(), fd, d.id.mode)
+		if errors.Is(err, errPipeRoom) {
+			t.RefuseForNow(o, "%v", err)
+			return nil
+		}
 		return err
 	})
 }
@@ -94,7 +99,7 @@ func neverWritten(d *Description, fd int) (_ bool, err error) {
 // hasOtherEnd reports whether the processes have the other end of a pipe.
 func hasOtherEnd(t *Inventory, o *Descriptor) bool {
 	mode := o.Info.Flags & unix.O_ACCMODE
-	return mode == unix.O_RDWR || slices.ContainsFunc(t.Files, func(x *Descriptor) bool {
+	return mode == unix.O_RDWR || slices.ContainsFunc(t.withInode(o.Stat.Ino), func(x *Descriptor) bool {
 		return x.Key() == o.Key() && x.Info.Flags&unix.O_ACCMODE != mode
 	})
 }
@@ -121,10 +126,14 @@ func peekPipe(path string, fd, mode int) (_ []byte, err error) {
 		return nil, err
 	}
 	defer func() { _, _ = unix.Close(ends[0]), unix.Close(ends[1]) }() // a scratch pipe
-	if _, err := unix.FcntlInt(uintptr(ends[1]), unix.F_SETPIPE_SZ, size); err != nil {
-		return nil, fmt.Errorf("pipe of %d bytes: %w", size, err)
+	small, err := resizePipe(ends[1], size)
+	if err != nil {
+		return nil, err
 	}
 	got, err := unix.Tee(fd, ends[1], n, unix.SPLICE_F_NONBLOCK)
+	if small && err == nil && int(got) < n {
+		return nil, fmt.Errorf("%d unread bytes: %w", n, errPipeRoom)
+	}
 	if err != nil || int(got) != n {
 		return nil, fmt.Errorf("tee %d of %d bytes: %w", got, n, errors.Join(err, errShort))
 	}
@@ -139,7 +148,29 @@ func peekPipe(path string, fd, mode int) (_ []byte, err error) {
 	return data, nil
 }
 
-var errShort = errors.New("short transfer")
+var (
+	errShort    = errors.New("short transfer")
+	errPipeRoom = errors.New("the user may have no more pipe buffers: close pipes, or have fs.pipe-user-pages-soft raised")
+)
+
+// defaultPipeSize is the size of a new pipe, until its user has fs.pipe-user-pages-soft in pipes. Source: pipe(7).
+const defaultPipeSize = 16 * image.PageSize
+
+// resizePipe gives a pipe a size, unless that is 0. small says that the kernel has denied it the default size, as it
+// would any new pipe of the program.
+func resizePipe(fd, size int) (small bool, _ error) {
+	now, err := unix.FcntlInt(uintptr(fd), unix.F_GETPIPE_SZ, 0)
+	if err == nil && size > 0 && now != size {
+		_, err = unix.FcntlInt(uintptr(fd), unix.F_SETPIPE_SZ, size)
+	}
+	if errors.Is(err, unix.EPERM) && size == defaultPipeSize {
+		return true, nil
+	}
+	if err != nil {
+		return false, fmt.Errorf("pipe size %d (see fs.pipe-max-size and fs.pipe-user-pages-soft): %w", size, err)
+	}
+	return false, nil
+}
 
 // hungUp reports whether the other end of a pipe is closed.
 func hungUp(fd int) bool {
@@ -201,6 +232,7 @@ func makePipe(x *Restorer, id int) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, unix.Close(ends[0]), unix.Close(ends[1])) }()
+	_, _ = resizePipe(ends[0], x.Want[id-1].Pipe.Size) // before further pipes use up the user's buffers; resetPipe checks it
 	for _, i := range x.pipeEnds(x.Want[id-1].Pipe.ID) {
 		d := &x.Want[i]
 		if d.Kind != image.FDPipe {
@@ -279,12 +311,13 @@ func resetPipe(x *Restorer, d *image.Description, fd int) error {
 	if err := drain(fd); err != nil {
 		return err
 	}
-	size, err := unix.FcntlInt(uintptr(fd), unix.F_GETPIPE_SZ, 0)
-	if err == nil && want.Size > 0 && size != want.Size {
-		_, err = unix.FcntlInt(uintptr(fd), unix.F_SETPIPE_SZ, want.Size)
-	}
+	small, err := resizePipe(fd, want.Size)
 	if err != nil {
-		return fmt.Errorf("pipe size %d: %w", want.Size, err)
+		return err
+	}
+	if small && !x.smallPipes {
+		x.smallPipes = true
+		x.Note(job.Notef(job.NoteAttribute, "some pipes are smaller than they were, as the user has reached fs.pipe-user-pages-soft"))
 	}
 	if len(contents) == 0 {
 		return nil
@@ -296,6 +329,9 @@ func resetPipe(x *Restorer, d *image.Description, fd int) error {
 	n, err := unix.Write(w, contents)
 	if err == nil && n < len(contents) {
 		err = errShort
+		if small {
+			err = errPipeRoom
+		}
 	}
 	return errors.Join(err, unix.Close(w))
 }

@@ -81,6 +81,8 @@ type Held struct {
 	pipes   map[uint64][]int // see Restorer.pipeEnds
 	unix    *message.Unix    // between CreateAll and ResetAll
 	udp     *message.UDP     // likewise
+
+	smallPipes bool // they have been noted
 }
 
 // Close closes the descriptors.

@@ -232,7 +232,12 @@ func lookPassed(t *Inventory, fd int, through *Descriptor) (int, error) {
 
 // byInode returns the number of the unix socket's description, or 0.
 func byInode(t *Inventory, ino uint64) int {
-	return 1 + slices.IndexFunc(t.Descs, func(d *Description) bool { return d.unix != nil && d.id.Ino == ino })
+	for _, o := range t.withInode(ino) {
+		if o.Desc != 0 && t.Descs[o.Desc-1].unix != nil {
+			return o.Desc
+		}
+	}
+	return 0
 }
 
 // splitSockets marks for recreation the live unix sockets that cannot be reset to their state at the epoch.

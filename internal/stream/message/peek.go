@@ -53,9 +53,10 @@ func Peek(sys *kernel.Sys, fd, typ int, strict bool) (q Queue, err error) {
 			closeAll(sys, q.Rights)
 		}
 	}()
+	buf := make([]byte, maxMessage)
 	at := 0 // offset of the next message of a stream
 	for len(q.Messages) < maxMessages {
-		m, ok, err := sys.TakeMessage(fd, make([]byte, maxMessage), unix.MSG_PEEK)
+		m, ok, err := sys.TakeMessage(fd, buf, unix.MSG_PEEK)
 		switch {
 		case err != nil:
 			return q, fmt.Errorf("peek: %w", err)
