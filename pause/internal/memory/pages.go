@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -133,11 +134,12 @@ func (s *stored) each(ctx context.Context, workers int, within []kernel.Range, f
 	if within != nil {
 		runs = s.r.Within(spans(within))
 	}
-	zero := make([]byte, image.MaxRunBytes)
+	zeroes := sync.OnceValue(func() []byte { return make([]byte, image.MaxRunBytes) }) // few small objects need them
 	return s.r.EachOf(ctx, workers, runs, func(r image.Run, data []byte) error {
 		if data != nil {
 			return fn(r.Addr, data)
 		}
+		zero := zeroes()
 		for at := r.Addr; at < r.End(); at += uint64(len(zero)) {
 			if err := fn(at, zero[:min(uint64(len(zero)), r.End()-at)]); err != nil {
 				return err

@@ -24,6 +24,9 @@ type filePlan struct {
 	ours  *process.Descriptions
 	made  map[int]bool // objects that were made anew, with their contents
 	notes []job.Note   // what is not as it was
+
+	uses   []snapshot.Uses          // by object
+	byFile map[fdkind.FileKey][]int // indexes into Descs, once all files have their final identity
 }
 
 // epoch returns the descriptors of the snapshot, and those of its processes that are alive.
@@ -54,7 +57,7 @@ func (rb *Rollback) guard() *process.Guard {
 
 // planFiles matches the descriptions of the epoch with live ones.
 func (rb *Rollback) planFiles(live *fdtable.Table) *filePlan {
-	pl := &filePlan{snap: rb.snap, made: map[int]bool{}}
+	pl := &filePlan{snap: rb.snap, made: map[int]bool{}, uses: rb.snap.IndexUses()}
 	pl.ours = &process.Descriptions{
 		Undone: rb.undone, NowIs: rb.snap.NowIs, Object: pl.openObjectOf, Note: pl.note, Permit: rb.cfg.Permit, Guard: *rb.guard(),
 	}
@@ -100,8 +103,8 @@ func (pl *filePlan) keeps(want *image.Description, o *fdkind.Descriptor) bool {
 func (pl *filePlan) openObjectOf(id int) (_ int, err error) {
 	d := &pl.Descs[id-1]
 	w, sys := d.Want, pl.ours.Sys
-	for i, x := range pl.Descs {
-		if x.Want.Object == w.Object && pl.ours.Has(i+1) {
+	for _, i := range pl.uses[w.Object].Descs {
+		if pl.ours.Has(i + 1) {
 			return sys.Reopen(pl.ours.FD(i+1), w.Flags&process.FixedFlags)
 		}
 	}
@@ -118,8 +121,8 @@ func (pl *filePlan) openObjectOf(id int) (_ int, err error) {
 		return -1, err
 	}
 	pl.made[w.Object] = true
-	for i := range pl.snap.Shared.Descriptions { // the next rollback finds it
-		if x := &pl.snap.Shared.Descriptions[i]; x.Object == w.Object && x.File != nil {
+	for _, i := range pl.uses[w.Object].Descs { // the next rollback finds it
+		if x := &pl.snap.Shared.Descriptions[i]; x.File != nil {
 			if err := pl.snap.NowIs(x, procfs.OwnFD(fd)); err != nil {
 				return -1, err
 			}
@@ -138,7 +141,7 @@ func (pl *filePlan) makeObject(d *fdkind.Planned, o *object.Object) (int, error)
 			return fd, err
 		}
 	}
-	if isMapped(pl.snap, d.Want.Object) {
+	if len(pl.uses[d.Want.Object].Maps) > 0 {
 		return -1, errors.New("it was closed since the epoch, while it is mapped")
 	}
 	return process.MakeObject(procfs.Root(d.Holder), &o.Object)

@@ -13,15 +13,23 @@ import (
 	"github.com/lampause/lampause/internal/syspath"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/object"
+	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/process"
 )
 
 // rollBackObjects puts shared memory, deleted files and kept files back. When one
 // cannot be put back, the ranks that had it are lost.
 func (rb *Rollback) rollBackObjects(ctx context.Context, pl *filePlan) error {
+	pl.byFile = map[fdkind.FileKey][]int{}
+	for i, d := range pl.Descs {
+		if f := d.Want.File; f != nil {
+			key := fdkind.FileKey{Dev: f.Dev, Ino: f.Ino}
+			pl.byFile[key] = append(pl.byFile[key], i)
+		}
+	}
 	for i, o := range rb.snap.Objects {
 		var err error
-		ranks := rb.users(i + 1)
+		ranks := rb.users(pl.uses[i+1])
 		switch {
 		case o.Kind == image.ObjectAbsent:
 			err = process.MoveAway(rb.snap.Root(), o.Name, pl.note)
@@ -51,12 +59,9 @@ func (rb *Rollback) rollBackObjects(ctx context.Context, pl *filePlan) error {
 }
 
 // users returns the ranks that had the object at the epoch and are not lost.
-func (rb *Rollback) users(id int) (out []job.Rank) {
+func (rb *Rollback) users(of snapshot.Uses) (out []job.Rank) {
 	for _, j := range rb.jobs {
-		im := &j.c.Image
-		if (slices.ContainsFunc(im.Maps, func(v image.Mapping) bool { return v.Object == id }) ||
-			slices.ContainsFunc(im.FDs, func(fd image.FD) bool { return rb.snap.Shared.Descriptions[fd.Desc-1].Object == id })) &&
-			!slices.Contains(out, j.c.Rank) && !rb.lost.has(j.c.Rank) {
+		if !slices.Contains(out, j.c.Rank) && slices.Contains(of.Procs, j.c) && !rb.lost.has(j.c.Rank) {
 			out = append(out, j.c.Rank)
 		}
 	}
@@ -67,7 +72,7 @@ func (rb *Rollback) users(id int) (out []job.Rank) {
 func (rb *Rollback) rollBackHeld(ctx context.Context, pl *filePlan, id int) error {
 	a, err := pl.openObject(id)
 	if err == nil && a == nil {
-		a, err = rb.snap.OpenClosed(id, rb.lost.has)
+		a, err = rb.snap.OpenClosed(id, pl.uses[id].Maps, rb.lost.has)
 	}
 	if err != nil {
 		return err
@@ -80,9 +85,9 @@ func (rb *Rollback) rollBackHeld(ctx context.Context, pl *filePlan, id int) erro
 // came back; nil when none is of it.
 func (pl *filePlan) openObject(id int) (*object.Access, error) {
 	last := -1
-	for i, d := range pl.Descs {
-		f := d.Want.File
-		if !pl.ours.Has(i+1) || f == nil || (fdkind.FileKey{Dev: f.Dev, Ino: f.Ino}) != pl.snap.Objects[id-1].Key {
+	for _, i := range pl.byFile[pl.snap.Objects[id-1].Key] {
+		d := &pl.Descs[i]
+		if !pl.ours.Has(i + 1) {
 			continue
 		}
 		ours := pl.ours.FD(i + 1)

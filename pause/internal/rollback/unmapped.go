@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -20,6 +21,7 @@ func checkUnmapped(snap *snapshot.Snapshot, lost *losses) {
 	nameless := func(v image.Mapping) bool {
 		return v.Object != 0 && !slices.Contains([]image.ObjectKind{image.ObjectSysV, image.ObjectMapped, image.ObjectShm}, snap.Objects[v.Object-1].Kind)
 	}
+	listOpen := sync.OnceValues(func() (map[fdkind.FileKey]bool, error) { return openNow(snap) })
 	lost.each(snap, func(c *snapshot.Process) error {
 		if !slices.ContainsFunc(c.Image.Maps, nameless) {
 			return nil
@@ -27,7 +29,7 @@ func checkUnmapped(snap *snapshot.Snapshot, lost *losses) {
 		list, err := process.Unmapped(c.PID, &c.Image)
 		for _, v := range list {
 			if err == nil && nameless(v) {
-				err = reaches(snap, v)
+				err = reaches(snap, v, listOpen)
 			}
 		}
 		if err != nil {
@@ -38,9 +40,9 @@ func checkUnmapped(snap *snapshot.Snapshot, lost *losses) {
 }
 
 // reaches returns an error if the memory of v cannot be opened.
-func reaches(s *snapshot.Snapshot, v image.Mapping) error {
+func reaches(s *snapshot.Snapshot, v image.Mapping, listOpen func() (map[fdkind.FileKey]bool, error)) error {
 	key := s.Objects[v.Object-1].Key
-	if open, err := openNow(s); err != nil || open[key] {
+	if open, err := listOpen(); err != nil || open[key] {
 		return err
 	}
 	fd, err := openMapped(s, key)

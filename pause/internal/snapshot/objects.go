@@ -46,7 +46,7 @@ func isOpenedByName(o *object.Object) bool {
 
 // OpenClosed gets access to an object that no process has open. It uses the name, which alone gives access to
 // the whole file, or else the mappings of ranks that are not lost. If lost is nil, the access is for reading.
-func (s *Snapshot) OpenClosed(id int, lost func(job.Rank) bool) (*object.Access, error) {
+func (s *Snapshot) OpenClosed(id int, maps []MappingOf, lost func(job.Rank) bool) (*object.Access, error) {
 	o := s.Objects[id-1]
 	if isOpenedByName(o) {
 		mode := unix.O_RDWR
@@ -64,14 +64,10 @@ func (s *Snapshot) OpenClosed(id int, lost func(job.Rank) bool) (*object.Access,
 			fd, err := unix.Open(executed(c.PID), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 			return object.FromFD(fd), err
 		}
-		q := s.Tree.Known(c.PID)
-		if q == nil || q.Frozen == nil || lost != nil && lost(c.Rank) {
-			continue
-		}
-		for i := range c.Image.Maps {
-			if v := &c.Image.Maps[i]; v.Object == id && v.Shared {
-				mapped = append(mapped, object.Mapping{Mapping: v, In: q.Frozen})
-			}
+	}
+	for _, v := range maps {
+		if q := s.Tree.Known(v.Proc.PID); v.Shared && q != nil && q.Frozen != nil && (lost == nil || !lost(v.Proc.Rank)) {
+			mapped = append(mapped, object.Mapping{Mapping: v.Mapping, In: q.Frozen})
 		}
 	}
 	return o.OpenMapped(s.Tree, s.Root(), mapped)

@@ -128,6 +128,7 @@ func (pc *podCapture) keepObjects(ctx context.Context) error {
 			open[d.Holders[0].Key()] = d
 		}
 	}
+	uses := pc.snap.IndexUses()
 	var injecting sync.Mutex // a process takes one batch of calls at a time
 	eg, ctx := errgroup.WithContext(ctx)
 	eg.SetLimit(runtime.GOMAXPROCS(0))
@@ -141,7 +142,7 @@ func (pc *podCapture) keepObjects(ctx context.Context) error {
 				injecting.Lock()
 				defer injecting.Unlock()
 			}
-			return pc.keepObject(ctx, i+1, open[o.Key])
+			return pc.keepObject(ctx, i+1, open[o.Key], uses[i+1].Maps)
 		})
 	}
 	return eg.Wait()
@@ -149,13 +150,13 @@ func (pc *podCapture) keepObjects(ctx context.Context) error {
 
 // keepObject keeps the contents of object id, which d has open unless it is nil. It opens nothing for writing,
 // because a watcher of the file would get a write event.
-func (pc *podCapture) keepObject(ctx context.Context, id int, d *fdkind.Description) (err error) {
+func (pc *podCapture) keepObject(ctx context.Context, id int, d *fdkind.Description, maps []MappingOf) (err error) {
 	o := pc.snap.Objects[id-1]
 	var a *object.Access
 	if d != nil {
 		a, err = o.Reopen(pc.files.Sys, d)
 	} else {
-		a, err = pc.snap.OpenClosed(id, nil)
+		a, err = pc.snap.OpenClosed(id, maps, nil)
 	}
 	if err == nil {
 		err = o.Keep(ctx, pc.snap.Memory, a, pc.snap.Executable(id) != nil)
