@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
@@ -165,7 +164,7 @@ func (x *Descriptions) Install(ctx context.Context, frozen map[*image.Process]*p
 
 // each runs fn for all tables at the same time.
 func (x *Descriptions) each(fn func(t *table) error) error {
-	var g errgroup.Group
+	g := proc.NewGroup()
 	for _, t := range x.tables {
 		g.Go(func() error {
 			if err := fn(t); err != nil {

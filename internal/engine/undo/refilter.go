@@ -137,10 +137,6 @@ func (p Frozen) inner() map[*proc.Frozen]int {
 // each calls fn for all processes at the same time.
 func (p Frozen) each(fn func(*proc.Frozen) error) error {
 	errs := make([]error, len(p.Processes))
-	var wg sync.WaitGroup
-	for i, f := range p.Processes {
-		wg.Go(func() { errs[i] = fn(f) })
-	}
-	wg.Wait()
+	proc.Each(p.Processes, func(i int, f *proc.Frozen) { errs[i] = fn(f) })
 	return errors.Join(errs...)
 }

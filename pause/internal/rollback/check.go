@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/snapshot"
@@ -54,24 +54,20 @@ func (rb *Rollback) hasContainers() bool {
 // checkProcesses finds the processes of the epoch that have ended, lost their terminal, or made another
 // irreversible change since then.
 func (rb *Rollback) checkProcesses(ctx context.Context) {
-	var wg sync.WaitGroup
-	for _, c := range rb.snap.Procs {
+	proc.Each(rb.snap.Procs, func(_ int, c *snapshot.Process) {
 		q := rb.group.Known(c.PID)
 		if q == nil || q.Frozen == nil {
 			rb.lost.add(c.Rank, fmt.Errorf("process %d has ended since the checkpoint: %w", c.PID, kernel.ErrGone))
-			continue
+			return
 		}
-		wg.Go(func() {
-			err := process.CheckBack(ctx, q.Frozen, &c.Image)
-			if err == nil {
-				err = fdtable.KeepsTerminal(c.PID, &c.Image)
-			}
-			if err != nil {
-				rb.lost.add(c.Rank, fmt.Errorf("process %d: %w", c.PID, err))
-			}
-		})
-	}
-	wg.Wait()
+		err := process.CheckBack(ctx, q.Frozen, &c.Image)
+		if err == nil {
+			err = fdtable.KeepsTerminal(c.PID, &c.Image)
+		}
+		if err != nil {
+			rb.lost.add(c.Rank, fmt.Errorf("process %d: %w", c.PID, err))
+		}
+	})
 }
 
 // checkMapped finds nameless files that were open and mapped at the epoch and that no process has open

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -61,13 +62,9 @@ func (l *losses) refusal() error {
 
 // each runs fn for all processes of snap at the same time, and adds the ranks for which it fails.
 func (l *losses) each(snap *snapshot.Snapshot, fn func(c *snapshot.Process) error) {
-	var wg sync.WaitGroup
-	for _, c := range snap.Procs {
-		wg.Go(func() {
-			if err := fn(c); err != nil {
-				l.add(c.Rank, err)
-			}
-		})
-	}
-	wg.Wait()
+	proc.Each(snap.Procs, func(_ int, c *snapshot.Process) {
+		if err := fn(c); err != nil {
+			l.add(c.Rank, err)
+		}
+	})
 }

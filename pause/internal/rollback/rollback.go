@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -154,16 +155,12 @@ func (rb *Rollback) Run(ctx context.Context, live *fdtable.Table, ahead Loaded, 
 
 // each runs fn for all jobs of ranks that are not lost, at the same time.
 func (rb *Rollback) each(fn func(j *processRollback) error) {
-	var wg sync.WaitGroup
-	for _, j := range rb.jobs {
+	proc.Each(rb.jobs, func(_ int, j *processRollback) {
 		if rb.lost.has(j.c.Rank) {
-			continue
+			return
 		}
-		wg.Go(func() {
-			if err := fn(j); err != nil {
-				rb.lost.add(j.c.Rank, err)
-			}
-		})
-	}
-	wg.Wait()
+		if err := fn(j); err != nil {
+			rb.lost.add(j.c.Rank, err)
+		}
+	})
 }

@@ -7,9 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/job"
@@ -38,7 +37,7 @@ func (s *Snapshot) CaptureSend(ctx context.Context, files *fdtable.Table, o Opti
 	}
 	s.Shared.Containers, s.root = s.Tree.Containers.Containers, s.Tree.Containers.Root
 	s.Procs = make([]*Process, len(procs))
-	var eg errgroup.Group
+	eg := proc.NewGroup()
 	var mu sync.Mutex // guards obs and times
 	if files.Set != nil {
 		eg.Go(func() error {

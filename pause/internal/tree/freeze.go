@@ -24,12 +24,14 @@ const StopLimit = 2 * time.Second
 
 // Freeze stops all ranks with their descendants and orphans. On an error all of them run on. gone lists ranks that
 // have ended; they are not an error. If it makes no progress for limit (0: no limit), it fails with a
-// refusal that can be retried.
+// refusal that can be retried. With a limit, it also refuses more processes than a checkpoint can take.
 func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank, err error) {
 	lost := make([]bool, len(g.ranks))
 	within, cancel := ctx, context.CancelFunc(func() {})
 	if limit > 0 {
 		within, cancel = progress.WithTimeout(ctx, limit)
+		g.room = readCapacity()
+		defer func() { g.room = nil }()
 	}
 	defer cancel()
 	eg, ectx := errgroup.WithContext(within)
@@ -87,10 +89,15 @@ func (g *Tree) FreezeEach(ctx context.Context) error {
 
 // freezeTree stops pid and then its children; a stopped parent cannot fork more.
 func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) error {
+	if err := g.room.admit(); err != nil {
+		return err
+	}
 	p := g.process(rank, pid, parent)
 	p.Kin, p.servers, p.hasZombies = parent != 0 || p.Orphan, nil, false
 	if p.Frozen == nil {
+		g.turns <- struct{}{}
 		f, err := p.Tracer.Freeze(ctx, pid)
+		<-g.turns
 		if err != nil {
 			g.Forget(p)
 			return err
@@ -119,7 +126,7 @@ func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) e
 	return err
 }
 
-// eachChild calls freeze once for each child, for all at the same time, until list shows no new one: init and
+// eachChild calls freeze once for each child, concurrently, until list shows no new one: init and
 // subreapers adopt processes for as long as any of their descendants runs.
 func eachChild(list func() ([]int, error), freeze func(pid int) error) error {
 	seen := map[int]bool{}
@@ -129,7 +136,7 @@ func eachChild(list func() ([]int, error), freeze func(pid int) error) error {
 			return err
 		}
 		before := len(seen)
-		var eg errgroup.Group
+		eg := proc.NewGroup()
 		for _, kid := range kids {
 			if !seen[kid] {
 				seen[kid] = true

@@ -15,7 +15,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
@@ -56,6 +55,8 @@ type Tree struct {
 	sys   *kernel.Sys
 	fatal bool
 	ranks []Rank
+	room  *capacity     // during a Freeze with a limit
+	turns chan struct{} // has an element for each process that is being frozen
 
 	mu    sync.Mutex // guards procs while ranks are worked on in parallel
 	procs map[int]*Process
@@ -63,7 +64,7 @@ type Tree struct {
 
 // New returns a tree without ranks. With fatal, the kernel kills frozen processes if the caller exits.
 func New(sys *kernel.Sys, fatal bool) *Tree {
-	return &Tree{sys: sys, fatal: fatal, procs: map[int]*Process{}}
+	return &Tree{sys: sys, fatal: fatal, turns: make(chan struct{}, proc.Concurrency()), procs: map[int]*Process{}}
 }
 
 // SetRanks replaces the ranks; tracers of processes that are no longer known
@@ -128,15 +129,11 @@ func (g *Tree) PIDs() []int {
 func (g *Tree) Each(ctx context.Context, fn func(ctx context.Context, p *Process) error) error {
 	procs := slices.DeleteFunc(g.List(), func(p *Process) bool { return p.Frozen == nil })
 	errs := make([]error, len(procs))
-	var wg sync.WaitGroup
-	for i, p := range procs {
-		wg.Go(func() {
-			if err := fn(ctx, p); err != nil {
-				errs[i] = fmt.Errorf("rank %d: %w", p.Rank, err)
-			}
-		})
-	}
-	wg.Wait()
+	proc.Each(procs, func(i int, p *Process) {
+		if err := fn(ctx, p); err != nil {
+			errs[i] = fmt.Errorf("rank %d: %w", p.Rank, err)
+		}
+	})
 	return errors.Join(errs...)
 }
 
@@ -235,7 +232,7 @@ func (g *Tree) InnerPIDs() (map[int]int, error) {
 // eachFrozen runs fn for all frozen processes at the same time. A process that was killed meanwhile
 // is no error: the next step reports the loss.
 func (g *Tree) eachFrozen(fn func(q *Process) error) error {
-	var eg errgroup.Group
+	eg := proc.NewGroup()
 	for _, q := range g.List() {
 		if q.Frozen == nil {
 			continue
