@@ -43,8 +43,11 @@ func awaitStop(sys *kernel.Sys, pid, tid int, deadline time.Time) (unix.WaitStat
 	return 0, fmt.Errorf("waiting for %s: %w", progress.Thread(pid, tid), kernel.ErrTimeout)
 }
 
+// longestPark is the time that a Resident gets for each thread of a loan. Its progress does not show here.
+const longestPark = 10 * time.Millisecond
+
 // awaitAnswer waits until a Resident has written to a stream, with the patience of awaitStop for the threads that it has
-// to stop. It leaves time to read.
+// to stop, after longestPark for each. It leaves time to read.
 //
 // Expected errors: kernel.ErrTimeout.
 func awaitAnswer(stream *os.File, pid int, tids []int, allowed time.Duration) error {
@@ -53,6 +56,7 @@ func awaitAnswer(stream *os.File, pid int, tids []int, allowed time.Duration) er
 		return err
 	}
 	var inKernel []func() bool
+	parking := time.Duration(len(tids)) * longestPark
 	for left, count := allowed, progress.Count(); left > 0; {
 		var ready int16
 		if err := raw.Control(func(fd uintptr) {
@@ -62,6 +66,10 @@ func awaitAnswer(stream *os.File, pid int, tids []int, allowed time.Duration) er
 		}
 		if ready != 0 {
 			return stream.SetDeadline(time.Now().Add(waitLimit))
+		}
+		if parking -= lookEvery; parking >= 0 {
+			progress.Made()
+			continue
 		}
 		for _, tid := range tids[len(inKernel):] {
 			inKernel = append(inKernel, kernelWork(tid, longestCall(pid)))

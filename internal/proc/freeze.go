@@ -15,6 +15,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/progress"
 )
 
 // ErrUnsupported marks a process that cannot be worked on; the text says why.
@@ -63,13 +64,14 @@ func reapThreads(pid int) (stop func()) {
 	var reaper sync.WaitGroup
 	reaper.Go(func() {
 		var sys *kernel.Sys
-		for {
+		for pause := time.Duration(0); ; {
 			select {
 			case <-done:
 				return
-			case <-time.After(50 * time.Millisecond):
+			case <-time.After(max(pause, 50*time.Millisecond)):
 			}
-			tids, _ := procfs.Tasks(pid) //nolint:errcheck // it has ended
+			tids, _ := procfs.Tasks(pid)                            //nolint:errcheck // it has ended
+			pause = time.Duration(len(tids)) * time.Millisecond / 4 // else the looks would slow the freeze down
 			for _, tid := range tids {
 				if st, err := procfs.ReadStatus(tid); err == nil && st.State == 'Z' && tid != pid {
 					_, _, _ = sys.TryWait(tid) //nolint:errcheck // fails if another process traces it
@@ -240,10 +242,12 @@ func (f *Frozen) stopNew(ctx context.Context, ended map[int]bool) (int, error) {
 			th := &Thread{TID: tid, running: true}
 			f.Threads = append(f.Threads, th)
 			fresh = append(fresh, th)
+			progress.Made()
 		}
 	}
 	for _, th := range fresh {
 		th.nap = f.napOf(th.TID)
+		progress.Made()
 	}
 	var asked []*Thread
 	for _, th := range fresh {
@@ -254,6 +258,7 @@ func (f *Frozen) stopNew(ctx context.Context, ended map[int]bool) (int, error) {
 			return 0, err
 		default:
 			asked = append(asked, th)
+			progress.Made()
 		}
 	}
 	for _, th := range asked {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/progress"
 )
 
 // ResidentName begins the name of the thread that runs a Resident. The rest is the number of a
@@ -136,6 +137,7 @@ func (f *Frozen) borrow(resident int, deadline time.Time) error {
 	f.loan = b
 	for _, tid := range tids {
 		b.naps[tid] = f.napOf(tid)
+		progress.Made()
 	}
 	if err = b.send(Loan{PID: st.NSTgid[b.depth]}); err == nil {
 		err = awaitAnswer(stream, f.PID, tids, allowed)

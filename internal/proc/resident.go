@@ -22,6 +22,8 @@ type Resident struct {
 	busy  map[int]*errand // threads that are making a call of ours
 	tried map[int]bool    // threads that have just mapped the page of detours, perhaps in vain
 	shown map[int]bool    // threads that have not run since such a call, and so show their own mask
+
+	gadgets map[int]uint64 // by process: the last Frozen.gadget, so that not every thread reads the mappings
 }
 
 // errand is a call of ours, and the state to which its thread returns.
@@ -35,7 +37,7 @@ var errNoDetourPage = errors.New("the process has no page of detours")
 
 // NewResident returns a Resident for the tracees of t.
 func NewResident(t *Tracer) *Resident {
-	return &Resident{t: t, busy: map[int]*errand{}, tried: map[int]bool{}, shown: map[int]bool{}}
+	return &Resident{t: t, busy: map[int]*errand{}, tried: map[int]bool{}, shown: map[int]bool{}, gadgets: map[int]uint64{}}
 }
 
 // Forget drops what is known of a thread that is not traced any more.
@@ -43,6 +45,7 @@ func (r *Resident) Forget(tid int) {
 	delete(r.busy, tid)
 	delete(r.tried, tid)
 	delete(r.shown, tid)
+	delete(r.gadgets, tid)
 	delete(r.t.waiting, tid)
 	delete(r.t.detours, tid)
 }
@@ -57,6 +60,16 @@ func (r *Resident) view(pid, tid int) (f *Frozen, th *Thread, err error) {
 	return f, th, err
 }
 
+// readyForCall is that of f, for a view.
+func (r *Resident) readyForCall(f *Frozen, th *Thread) (*procfs.Status, error) {
+	if at := r.gadgets[f.PID]; at != 0 && f.holds(at, []byte(arch.SyscallInsn)) {
+		f.gadget = at
+	}
+	st, err := f.readyForCall(th)
+	r.gadgets[f.PID] = f.gadget
+	return st, err
+}
+
 // Park parks a thread and returns its state.
 //
 // Expected errors: ErrUnsupported, and the thread is unchanged; kernel.ErrGone.
@@ -65,7 +78,7 @@ func (r *Resident) Park(pid, tid int) (Parked, error) {
 	if err != nil {
 		return Parked{}, err
 	}
-	st, err := f.readyForCall(th)
+	st, err := r.readyForCall(f, th)
 	if err != nil {
 		return Parked{}, err
 	}
@@ -124,7 +137,7 @@ func (r *Resident) HideStop(ctx context.Context, pid, tid int) (busy bool, err e
 		return false, err
 	}
 	if err = f.detours(ctx, true); errors.Is(err, errNoDetourPage) {
-		if _, err = f.readyForCall(th); err == nil && !r.tried[tid] {
+		if _, err = r.readyForCall(f, th); err == nil && !r.tried[tid] {
 			return true, r.begin(f, th, before, unix.SYS_MMAP, detourPageArgs()...)
 		}
 		err = f.detours(ctx, false)

@@ -80,7 +80,7 @@ func (r *Resident) ShowMask(pid, tid int) (busy bool) {
 		return false
 	}
 	var st *procfs.Status
-	if st, err = f.readyForCall(th); err != nil || trapPending(st) != nil {
+	if st, err = r.readyForCall(f, th); err != nil || trapPending(st) != nil {
 		return false
 	}
 	return r.begin(f, th, Parked{Regs: th.Regs, Mask: th.SigMask}, unix.SYS_GETPID) == nil

@@ -83,15 +83,16 @@ func start(announced func(nr uint64, args [6]uint64) bool, calls *Calls) (*Trace
 
 // run is the tracer's thread. A stop wakes no other one.
 func (t *Tracer) run() {
-	for last := time.Now(); ; {
+	for due := time.Now().Add(retry); ; {
 		for _, fn := range t.takePosted() {
 			fn()
 		}
-		if len(t.moving) > 0 && time.Since(last) >= retry {
-			last = time.Now()
+		if len(t.moving) > 0 && !time.Now().Before(due) {
+			begin := time.Now()
 			for _, p := range t.moving {
 				t.advance(p)
 			}
+			due = begin.Add(max(retry, 4*time.Since(begin))) // a look at thousands of threads must leave time for their stops
 		}
 		if tid, ws := kernel.NextStop(t.maySleep()); tid != 0 {
 			t.stopped(tid, ws)
