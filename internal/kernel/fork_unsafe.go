@@ -114,21 +114,25 @@ func (c *childCalls) plan(path string, argv []string, attr *syscall.ProcAttr, fi
 func (c *childCalls) renumber(files []uintptr) {
 	const closed = ^uintptr(0)
 	files = append(slices.Clone(files), closed, closed, closed)[:max(len(files), 3)]
-	spare := uintptr(len(files))
+	var spare uintptr // a low one, as the last descriptor may be at the limit of open files
 	for i, fd := range files {
-		for slices.Contains(files, spare) {
+		if fd == closed {
+			continue
+		}
+		for slices.Contains(files, spare) || spare < uintptr(len(files)) && files[spare] != closed {
 			spare++
 		}
+		c.add(unix.SYS_DUP3, fd, spare, unix.O_CLOEXEC)
+		files[i] = spare
+	}
+	for i, fd := range files {
 		if fd != closed {
-			c.add(unix.SYS_DUP3, fd, spare, unix.O_CLOEXEC)
-			files[i] = spare
+			c.add(unix.SYS_DUP3, fd, uintptr(i), 0)
 		}
 	}
 	for i, fd := range files {
 		if fd == closed {
 			c.add(unix.SYS_CLOSE_RANGE, uintptr(i), uintptr(i), 0)
-		} else {
-			c.add(unix.SYS_DUP3, fd, uintptr(i), 0)
 		}
 	}
 }

@@ -122,9 +122,7 @@ func eachSize(t *testing.T, test func(s *sized)) {
 func TestSizesInBatchJobs(t *testing.T) {
 	tier.Cluster(t)
 	eachSize(t, func(s *sized) {
-		if s.hard >= 1024 { // no program starts there under a lower limit
-			s.env = append(s.env, "LAM_KERNEL_WITHOUT=rhel8")
-		}
+		s.env = append(s.env, "LAM_KERNEL_WITHOUT=rhel8")
 		r := s.storeAndResume("lam")
 		s.wantEnd(r, 0, "from checkpoint")
 		s.wantEnd(r, 0, "ready\nintact\n")
@@ -180,7 +178,7 @@ func TestTooManyProcessesAreRefused(t *testing.T) {
 // slightly smaller jobs go on. Root would resume without signal handlers.
 func TestImagesThatAReleaseErased(t *testing.T) {
 	tier.Cluster(t)
-	lam := release.Commit("2683f688").Programs(t) + "/lam"
+	lam := release.Fourth.Programs(t) + "/lam"
 	asUsers(t, func(t *testing.T, u user) {
 		for _, c := range []struct {
 			things string
