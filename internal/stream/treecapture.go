@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -93,10 +92,9 @@ func (set *Set) overflow(ctx context.Context, e *end) error {
 			return fmt.Errorf("stream: capture %s: %w", e.name(), err)
 		}
 	default:
-		if fixed, err := e.receiverCannotGrow(); err != nil {
+		var err error
+		if why, err = e.checkRoom(); err != nil {
 			return fmt.Errorf("stream: capture %s: %w", e.name(), err)
-		} else if fixed {
-			why = "bytes have no room at the receiver yet, whose SO_RCVBUF cannot be lifted before Linux 5.15"
 		}
 	}
 	if why != "" {
@@ -108,26 +106,6 @@ func (set *Set) overflow(ctx context.Context, e *end) error {
 	}
 	e.peer.tcp.Recv, e.peer.gotRecv, e.peer.drained = all, true, true
 	return nil
-}
-
-// receiverCannotGrow reports whether the program has fixed the receive buffer at less than e has
-// under way, on a kernel without SO_BUF_LOCK. Bytes that exchange reads might not fit in again.
-func (e *end) receiverCannotGrow() (bool, error) {
-	if kernel.SocketBufLock.Available() {
-		return false, nil
-	}
-	var least, usual, most int
-	limits, err := os.ReadFile("/proc/sys/net/ipv4/tcp_rmem")
-	if err == nil {
-		_, err = fmt.Sscan(string(limits), &least, &usual, &most)
-	}
-	left, err1 := e.sys.SockIoctl(e.fd(), unix.SIOCOUTQ)
-	there, err2 := e.sys.SockIoctl(e.peer.fd(), unix.SIOCINQ)
-	if err := errors.Join(err, err1, err2, e.letThrough()); err != nil {
-		return false, err
-	}
-	size, err := e.sys.SockInt(e.peer.fd(), unix.SOL_SOCKET, unix.SO_RCVBUF)
-	return size < max(there, min(left+there, most/2)), err // see growBuffer
 }
 
 // exchangeWithRoom runs exchange with a receive buffer that is large enough for all bytes. Otherwise they
