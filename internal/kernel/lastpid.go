@@ -11,7 +11,7 @@ import (
 // caller, whoever has opened the file. Source: pid_ns_ctl_handler in kernel/pid_namespace.c.
 const LastPIDPath = "/proc/sys/kernel/ns_last_pid"
 
-const lastPIDVariable FileVariable = "LAM_LAST_PID"
+const lastPIDVariable FileVariable = "LAMPAUSE_LAST_PID"
 
 // OpenLastPID opens LastPIDPath, or duplicates the descriptor of PassLastPID. Access it at offset 0.
 //
