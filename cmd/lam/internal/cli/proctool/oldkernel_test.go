@@ -41,6 +41,14 @@ func omitUnsupported(t *testing.T, fixture, way string) (args []string) {
 	return args
 }
 
+// portWait is how much longer a restore may take on this kernel, because a port is in TIME_WAIT.
+func portWait() time.Duration {
+	if kernel.LocalPortRange.Available() {
+		return 0
+	}
+	return time.Minute
+}
+
 // skipWithout skips a test on a kernel that lacks f, unless f is empty.
 func skipWithout(t *testing.T, f kernel.Feature) {
 	t.Helper()

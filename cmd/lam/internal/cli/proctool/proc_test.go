@@ -109,7 +109,7 @@ func (w *world) tryStart(args ...string) (*life, error) {
 		w.t.Fatal(err)
 	}
 	w.t.Cleanup(func() { _ = l.cmd.Process.Kill(); _ = l.cmd.Wait() })
-	for range 5000 {
+	for range 5000 + portWait().Milliseconds() {
 		if b, err := os.ReadFile(pidFile); err == nil && bytes.HasSuffix(b, []byte("\n")) {
 			l.pid, _ = strconv.Atoi(strings.TrimSpace(string(b)))
 			return l, nil
@@ -179,11 +179,7 @@ func (w *world) lam(v any, args ...string) {
 
 func (w *world) tryLam(args ...string) (string, int) {
 	w.t.Helper()
-	limit := time.Minute
-	if !kernel.LocalPortRange.Available() {
-		limit += time.Minute // a port may be in TIME_WAIT
-	}
-	ctx, cancel := context.WithTimeout(w.t.Context(), limit)
+	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute+portWait())
 	defer cancel()
 	cmd := exec.CommandContext(ctx, w.program(), append([]string{"proc", "-o", "json"}, args...)...)
 	cmd.Dir = w.dir
