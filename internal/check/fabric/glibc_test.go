@@ -20,11 +20,12 @@ func TestLibrariesLoadOnRHEL8(t *testing.T) {
 	}
 	dir := t.TempDir()
 	passes(t, runLimit, "LAM_SYSROOT="+sysroot, script, dir)
-	// The component counts on libraries that Open MPI has loaded.
-	for name, loaded := range map[string]string{"liblampause-fabric.so": "", "lam-fabric-check": "", "mca_hook_lampause.so": "libdl.so.2"} {
-		out := passes(t, runLimit, "LD_TRACE_LOADED_OBJECTS=1", "LD_WARN=1", "LD_BIND_NOW=1", "LD_PRELOAD="+loaded, // as ldd -r
-			sysroot+"/lib64/ld-2.28.so", "--library-path", sysroot+"/lib64", filepath.Join(dir, name))
-		if !strings.Contains(out, sysroot+"/lib64/libc.so.6") || strings.Contains(out, "not found") || strings.Contains(out, "symbol") {
+	for _, name := range []string{"liblampause-fabric.so", "mca_hook_lampause.so"} {
+		library := filepath.Join(dir, name)
+		out := passes(t, runLimit, "LD_TRACE_LOADED_OBJECTS=1", "LD_WARN=1", "LD_BIND_NOW=1", "LD_PRELOAD="+library, // as ldd -r
+			sysroot+"/lib64/ld-2.28.so", "--library-path", sysroot+"/lib64", filepath.Join(dir, "lam-fabric-check"))
+		loaded := strings.Contains(out, library+" (0x") && strings.Contains(out, sysroot+"/lib64/libc.so.6")
+		if !loaded || strings.Contains(out, "not found") || strings.Contains(out, "symbol") {
 			t.Errorf("%s:\n%s", name, out)
 		}
 	}
