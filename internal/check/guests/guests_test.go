@@ -37,7 +37,7 @@ var cases = []guestCase{
 		name: "soft-dirty", sources: []string{"../../../pause/testdata/c/churn.c"}, install: testsOf("../../../pause", "../restores"),
 		cpus: []string{quickCPU}, minutes: "25",
 	},
-	{name: "incremental", sources: []string{"testdata/sparse.c"}, install: clusterPrograms},
+	{name: "incremental", sources: []string{"testdata/sparse.c"}, install: clusterPrograms, minutes: "20"},
 	{
 		name: "numa", sources: []string{"testdata/placed.c", "../restores/testdata/puppet.c"}, install: testsOf("../restores"), nodes: "4",
 		cpus: []string{quickCPU},
