@@ -71,7 +71,7 @@ var features = []FeatureInfo{
 	{HandleFID, "AT_HANDLE_FID", "6.5", Optional, "on some file systems, files are told apart by their birth times", cached(probeHandleFID)},
 	{SeccompSyncWakeUp, "SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP", "6.6", Optional, "file operations that are journaled take longer", cached(probeSeccompSyncWakeUp)},
 	{PagemapScan, "PAGEMAP_SCAN with UFFD_FEATURE_WP_ASYNC", "6.7", ForIncremental, "written pages are found by soft-dirty bits", cached(probePagemapScan)},
-	{TimerIDs, "PR_TIMER_CREATE_RESTORE_IDS", "6.15", Optional, "a rollback in place fails if a POSIX timer was deleted since the checkpoint; a restart works, for ids up to 65535", cached(probeTimerIDs)},
+	{TimerIDs, "PR_TIMER_CREATE_RESTORE_IDS", "6.15", Optional, "a rollback in place fails if a POSIX timer was deleted since the checkpoint; a restart works", cached(probeTimerIDs)},
 	{TCPRTOMax, "tcp_rto_max_ms", "6.15", Optional, "ranks take longer to go on after a network outage", cached(probeTCPRTOMax)},
 }
 
