@@ -122,7 +122,7 @@ func (v *volume) play(ctx context.Context, pl *plan, n job.Epoch, keep bool) ([]
 		return p.notes, err
 	}
 	if !keep {
-		return p.notes, e.discard(n)
+		return p.notes, e.discard(n, p.notes)
 	}
 	// The records remain valid.
 	for _, sub := range []string{files, copying} {

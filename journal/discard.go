@@ -99,12 +99,17 @@ func (p *player) rollBackContents(d folder, name string, id fileID, a attributes
 			return err
 		} else if len(c.Ranges) == 0 {
 			c.Writer = aside.Job
+		} else {
+			c.Frees = max(0, c.Ranges[len(c.Ranges)-1].End-a.size)
 		}
 	}
 	if p.plan.writers[id] != aside.Unknown { // what an older epoch undoes is other data
 		delete(p.plan.writers, id)
 	}
-	return p.plan.apply(c)
+	if err = p.plan.apply(c); aside.LacksRoom(err) && p.removeNew() == nil {
+		return p.plan.apply(c)
+	}
+	return err
 }
 
 // discarded returns the parts of a file that restoreContents will overwrite or cut off.

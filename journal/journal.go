@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
@@ -212,7 +213,8 @@ func (j *Journal) Drop(before job.Epoch) error {
 // them.
 //
 // Expected errors: ErrUnknownEpoch, when none has one; those of the file system, after which
-// another call, with a new claim, starts over and gives the right result.
+// another call, with a new claim, starts over and gives the right result. For a lack of room that is ENOSPC by
+// errors.Is, with a text that says how much is needed.
 func (j *Journal) Back(ctx context.Context, to job.Epoch, claim string) (notes []string, err error) {
 	typed, err := j.RollBack(ctx, to, claim, job.ConflictLeave)
 	return job.Texts(typed), err
@@ -228,6 +230,9 @@ func (j *Journal) RollBack(ctx context.Context, to job.Epoch, claim string, on j
 	if j.last == nil || claim != j.last.claim {
 		j.onConflict = on
 		notes, err = j.back(ctx, to, claim)
+		if refusal, ok := errors.AsType[*aside.RoomError](err); ok { // it says all that the user needs
+			err = refusal
+		}
 		j.last = &answer{claim, notes, err}
 	}
 	return j.last.notes, j.last.err
@@ -260,7 +265,7 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 	}
 	j.settled, j.changedScratch = map[string]bool{}, nil
 	if notes, err = backLogs(j.volumes[0], to, claim); err != nil {
-		return notes, fmt.Errorf("journal: output files: %w", err)
+		return notes, fmt.Errorf("journal: output files: %w", explainFull(ctx, j.volumes[0], to, err))
 	}
 	for _, t := range wiped {
 		_ = j.disk.unlink(j.volumes[0].place.fd, t.link()) // another node may be quicker
@@ -270,7 +275,7 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 	}
 	more, err := j.volumes[0].backOutside(ctx, to) // first: a playback would look like a change by somebody else
 	if notes = append(notes, more...); err != nil {
-		return notes, fmt.Errorf("journal: files outside of %s: %w", j.volumes[0].dirs()[0], err)
+		return notes, fmt.Errorf("journal: files outside of %s: %w", j.volumes[0].dirs()[0], explainFull(ctx, j.volumes[0], to, err))
 	}
 	for _, v := range j.volumes {
 		more, err := v.back(ctx, to, claim)
@@ -280,7 +285,7 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 			}
 		}
 		if err != nil {
-			return notes, fmt.Errorf("journal: back to epoch %d in %s: %w", to, v.place.path, err)
+			return notes, fmt.Errorf("journal: back to epoch %d in %s: %w", to, v.place.path, explainFull(ctx, v, to, err))
 		}
 	}
 	j.sweep()

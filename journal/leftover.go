@@ -23,26 +23,19 @@ import (
 // moves into the epoch in which the mkdir is repeated.
 const leftover = "leftover-"
 
-// markLeftover returns a finding if there is no room for the mark.
-func (v *volume) markLeftover(id fileID, name string) ([]job.Note, error) {
-	switch err := v.j.disk.symlink("-", v.place.fd, leftover+string(id)); {
-	case isFull(err):
-		return []job.Note{job.Notef(job.NoteFile, "%s was made after the checkpoint, and is not rolled back: %v", name, err)}, nil
-	case errors.Is(err, unix.EEXIST):
-		return nil, nil
-	default:
-		return nil, err
+func (v *volume) markLeftover(id fileID) error {
+	if err := v.j.disk.symlink("-", v.place.fd, leftover+string(id)); !errors.Is(err, unix.EEXIST) {
+		return err
 	}
+	return nil
 }
 
 // markLeftover leaves out a directory that another job may have made since, as its lock.
-func (p *player) markLeftover(id fileID, name string) error {
+func (p *player) markLeftover(id fileID) error {
 	if !p.e.has(record(made, id)) && p.plan.makers[id] != aside.Job {
 		return nil
 	}
-	notes, err := p.e.v.markLeftover(id, name)
-	p.plan.notes = append(p.plan.notes, notes...)
-	return err
+	return p.e.v.markLeftover(id)
 }
 
 // restoreLeftovers gives back the marks that the job has used since the epoch.
@@ -110,7 +103,7 @@ func (v *volume) removeNewName(f *outsideFile, store *aside.Store, keep bool) ([
 	case f.madeAs != name && !v.inTempDir(name):
 		return []job.Note{job.Notef(job.NoteFile, "%s was renamed to %s after the checkpoint, and is not rolled back: cover it with --files-dir", f.madeAs, name)}, nil
 	}
-	return v.markLeftover(now.id, name)
+	return nil, v.markLeftover(now.id)
 }
 
 // restoreLink brings back a symbolic link that the job has removed or pointed elsewhere, and reports whether

@@ -191,7 +191,9 @@ func backLogs(v *volume, to job.Epoch, claim string) (notes []job.Note, err erro
 		case LogPolicy(policy) == LogReport:
 			notes = append(notes, job.Notef(job.NoteOutput, "lines that the job has added to %s by name may be there twice: give each job its own output file", name))
 		default:
-			if note := cutLog(v, name, aside.Range{At: length, End: size}, claim); note.Text != "" {
+			if note, err := cutLog(v, name, aside.Range{At: length, End: size}, claim); err != nil {
+				return notes, err
+			} else if note.Text != "" {
 				notes = append(notes, note)
 			}
 		}
@@ -200,10 +202,10 @@ func backLogs(v *volume, to job.Epoch, claim string) (notes []job.Note, err erro
 }
 
 // cutLog removes the end of a file, unless another node does.
-func cutLog(v *volume, name string, r aside.Range, claim string) job.Note {
+func cutLog(v *volume, name string, r aside.Range, claim string) (job.Note, error) {
 	entry, text := logEntry(logCut, name), fmt.Sprint(r.At, " ", claim)
 	if errors.Is(unix.Symlinkat("-", v.place.fd, logEntry(entry, claim)), unix.EEXIST) {
-		return job.Note{}
+		return job.Note{}, nil
 	}
 	return discardOutside(v.asideStore(), aside.Change{Path: name, Ranges: []aside.Range{r}, Do: func() error {
 		_ = unix.Unlinkat(v.place.fd, entry, 0) // there may be none

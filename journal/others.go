@@ -98,7 +98,7 @@ func (p *player) goRound(d folder, name string, f file, want fileID, err error) 
 	}
 	if want == nothing && f.is(unix.S_IFDIR) {
 		p.inform("%s/%s stays: not all of it was made by this job", d.path, name)
-		return p.markLeftover(f.id, path.Join(d.path, name))
+		return p.markLeftover(f.id)
 	}
 	if want == nothing && p.plan.makers[f.id] == aside.Other {
 		p.inform("%s/%s was made by somebody else, and stays", d.path, name)
@@ -129,7 +129,7 @@ func (p *player) weed(d folder) error {
 		}
 		if f.is(unix.S_IFDIR) && !old && (others || !known) {
 			if known {
-				if err := p.markLeftover(f.id, path.Join(d.path, name)); err != nil {
+				if err := p.markLeftover(f.id); err != nil {
 					return err
 				}
 			}

@@ -166,9 +166,12 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 		return nil, err
 	}
 	notes = append(logs.notes, v.recheckOutside(logs.files)...)
-	logs.files = slices.DeleteFunc(logs.files, func(f *outsideFile) bool {
-		return !v.inTempDir(string(f.now.Path)) && !v.notedSince(to, f.first.ID) && (f.restoreRemoved() || f.restoreLink(store))
-	})
+	if err := estimateOutside(logs.files, v.j.onConflict).check(&v.space); err != nil {
+		return nil, err
+	}
+	if err := logs.restoreNames(v, to, store); err != nil {
+		return nil, err
+	}
 	// If the job has moved a file of the epoch, maybe by copying it, any new one may be the only copy.
 	moved := slices.ContainsFunc(logs.files, func(f *outsideFile) bool { return f.departure() != "" && !v.inTempDir(string(f.now.Path)) })
 	keep := func(f *outsideFile) bool {
@@ -178,9 +181,9 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 		if err := ctx.Err(); err != nil {
 			return notes, err
 		}
-		outcome, err := v.settleOutside(f, store, func() job.Note {
+		outcome, err := v.settleOutside(f, store, func() (job.Note, error) {
 			if keep(f) {
-				return job.Note{}
+				return job.Note{}, nil
 			}
 			return f.restoreRewritten(store, v.began(to))
 		})
@@ -224,6 +227,24 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 	return notes, v.discard(v.place.fd, outsideStop)
 }
 
+// restoreNames brings back the small files and the links that the job has removed, and takes them out of the logs.
+//
+// Expected errors: *aside.RoomError.
+func (logs *outsideLogs) restoreNames(v *volume, to job.Epoch, store *aside.Store) (full error) {
+	logs.files = slices.DeleteFunc(logs.files, func(f *outsideFile) bool {
+		name := string(f.now.Path)
+		if v.inTempDir(name) || v.notedSince(to, f.first.ID) {
+			return false
+		}
+		restored, err := f.restoreRemoved()
+		if isFull(err) { // after any other error, the file is named
+			full = aside.ExplainFull(err, path.Dir(name), allOutside)
+		}
+		return restored || f.restoreLink(store)
+	})
+	return full
+}
+
 // inTempDir reports whether a file is in $TMPDIR, unless the job's own directory is there, too.
 func (v *volume) inTempDir(name string) bool {
 	dir := path.Clean(os.Getenv("TMPDIR"))
@@ -232,7 +253,7 @@ func (v *volume) inTempDir(name string) bool {
 
 // settleOutside rolls a file back as far as is safe, and returns the event that stands for all of its past: opSettled,
 // or opBlind if the file is left to the engine. restore deals with a file that the job has rewritten.
-func (v *volume) settleOutside(f *outsideFile, store *aside.Store, restore func() job.Note) (outcome outsideEvent, err error) {
+func (v *volume) settleOutside(f *outsideFile, store *aside.Store, restore func() (job.Note, error)) (outcome outsideEvent, err error) {
 	name := string(f.now.Path)
 	digest := string(handleID(f.now.Path))
 	overruled := f.conflict() != "" && v.j.onConflict == job.ConflictSetAside
@@ -255,16 +276,18 @@ func (v *volume) settleOutside(f *outsideFile, store *aside.Store, restore func(
 			return outcome, err
 		}
 	}
-	note := f.carryOut(d, store)
+	note, err := f.carryOut(d, store)
 	switch {
-	case note.Text != "" || !f.rewritten():
+	case err != nil || note.Text != "" || !f.rewritten():
 	case f.formerInDoubt && alone == nil:
 		note = sharedNote(name)
 	default:
 		f.now = examineOutside(name)
-		note = restore()
+		note, err = restore()
 	}
-
+	if err != nil {
+		return outcome, err
+	}
 	if note.Text += copied; f.named() || note.Text == "" {
 		note = f.note
 	}
@@ -290,19 +313,19 @@ func (f *outsideFile) forEngine() bool {
 }
 
 // carryOut takes back what the job has added to the end of a file, or says why the file stays.
-func (f *outsideFile) carryOut(d planner.Decision, store *aside.Store) job.Note {
+func (f *outsideFile) carryOut(d planner.Decision, store *aside.Store) (job.Note, error) {
 	name, size := string(f.now.Path), f.base.File.Size
 	switch {
 	case f.departure() != "":
-		return unsavedNote(job.NoteFile, name, f.departure())
+		return unsavedNote(job.NoteFile, name, f.departure()), nil
 	case d.Action == planner.Ignore:
-		return job.Note{}
+		return job.Note{}, nil
 	case d.Action == planner.NameShared:
-		return sharedNote(name)
+		return sharedNote(name), nil
 	case d.Writer == aside.Other:
-		return noteOfConflict(job.Conflict{Path: name, What: wasChanged}, d.Action)
+		return noteOfConflict(job.Conflict{Path: name, What: wasChanged}, d.Action), nil
 	case d.Action == planner.NameUnsaved:
-		return unsavedNote(job.NoteOverwritten, name, wasChanged)
+		return unsavedNote(job.NoteOverwritten, name, wasChanged), nil
 	}
 	return discardOutside(store, aside.Change{Path: name, Writer: d.Writer, Ranges: []aside.Range{{At: size, End: f.now.File.Size}}, Do: func() error {
 		return f.edit(func(file *os.File) error { return file.Truncate(size) })
@@ -318,11 +341,15 @@ func sharedNote(name string) job.Note {
 }
 
 // discardOutside makes a change, and returns what the user has to hear of it.
-func discardOutside(store *aside.Store, c aside.Change) job.Note {
-	if _, err := store.Apply(c); err != nil {
-		return job.Notef(job.NoteFile, "%s is not rolled back: %v", c.Path, err)
+//
+// Expected errors: *aside.RoomError.
+func discardOutside(store *aside.Store, c aside.Change) (job.Note, error) {
+	if _, err := store.Apply(c); isFull(err) {
+		return job.Note{}, aside.ExplainFull(err, path.Dir(c.Path), largestOutside)
+	} else if err != nil {
+		return job.Notef(job.NoteFile, "%s is not rolled back: %v", c.Path, err), nil
 	}
-	return job.Note{}
+	return job.Note{}, nil
 }
 
 var errInUse = errors.New("somebody else is writing to it")

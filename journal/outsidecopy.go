@@ -66,39 +66,39 @@ func (f *outsideFile) rewritten() bool {
 
 // restoreRewritten gives a small file the contents that it had before the job rewrote it, or removes it if it is
 // new. Any other is named. began is the time of the epoch.
-func (f *outsideFile) restoreRewritten(store *aside.Store, began time.Time) job.Note {
+func (f *outsideFile) restoreRewritten(store *aside.Store, began time.Time) (job.Note, error) {
 	name := string(f.now.Path)
 	isNew := f.first.ID == "" || f.first.ID == f.created && f.first.Size == 0 // opCreated follows the call
 	var st unix.Stat_t
 	if unix.Lstat(name, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || !isNew && unix.Access(name, unix.W_OK) != nil {
-		return job.Note{}
+		return job.Note{}, nil
 	}
 	c := aside.Change{Path: name, Do: f.writeFormer}
 	switch {
 	case !f.replaced && st.Size > 0:
-		return job.Note{}
+		return job.Note{}, nil
 	case int64(len(f.former)) != f.first.Size:
-		return unsavedNote(job.NoteFile, name, "was rewritten")
+		return unsavedNote(job.NoteFile, name, "was rewritten"), nil
 	case f.now.File.ID != f.first.ID && (st.Nlink > 1 || st.Mtim.Sec < began.Unix()-2): // linked or moved here
-		return job.Note{}
+		return job.Note{}, nil
 	// An empty one may be the lock or the log of others. A file server does not tell.
 	case isNew && (st.Size > 0 || f.inNewDir && f.now.Boot == "" || isUnopened(name)):
 		c.Removes, c.Do = true, func() error { return unix.Unlink(name) }
 	case !f.replaced, st.Size == f.first.Size && bytes.Equal(f.former, f.now.contents()):
-		return job.Note{}
+		return job.Note{}, nil
 	}
 	return discardOutside(store, c)
 }
 
 // restoreRemoved brings back a small file that the job has removed, and reports whether nothing is left to do.
-func (f *outsideFile) restoreRemoved() bool {
+func (f *outsideFile) restoreRemoved() (bool, error) {
 	if f.mode == 0 || f.formerInDoubt || f.now.File.ID != "" || len(f.atEpoch) > 0 || f.moved || f.named() || int64(len(f.former)) != f.first.Size {
-		return false
+		return false, nil
 	}
 	name := string(f.now.Path)
 	tmp, err := os.CreateTemp(path.Dir(name), PlacePrefix)
 	if err != nil {
-		return false
+		return false, err
 	}
 	defer func() { _ = os.Remove(tmp.Name()) }()
 	_, err = tmp.Write(f.former)
@@ -107,7 +107,10 @@ func (f *outsideFile) restoreRemoved() bool {
 		mode = unmapped.ForAnyGroup(mode)
 	}
 	err = errors.Join(err, tmp.Chmod(os.FileMode(mode).Perm()), tmp.Close(), os.Chtimes(tmp.Name(), time.Time{}, time.Unix(0, f.first.Mtime)))
-	return err == nil && os.Link(tmp.Name(), name) == nil // unlike a rename, this replaces nothing
+	if err == nil {
+		err = os.Link(tmp.Name(), name) // unlike a rename, this replaces nothing
+	}
+	return err == nil, err
 }
 
 // isUnopened reports whether the kernel knows that nobody has a file open.

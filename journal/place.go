@@ -156,7 +156,10 @@ func (v *volume) furnish() (err error) {
 		return err
 	}
 	_, err = text.WriteString(readme)
-	if err = errors.Join(err, text.Close(), v.openCounter()); err != nil {
+	if err = errors.Join(err, text.Close()); isFull(err) { // a restart must find the journal on a full disk
+		err = nil
+	}
+	if err = errors.Join(err, v.openCounter()); err != nil {
 		return err
 	}
 	return v.j.disk.touch(v.place.fd, playing)

@@ -34,10 +34,10 @@ type plan struct {
 
 func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*plan, error) {
 	pl := &plan{
-		on:      on,
-		store:   *v.asideStore(),
-		link:    sync.OnceFunc(v.linkAside),
-		writers: map[fileID]aside.Writer{}, paths: map[fileID]string{},
+		on:    on,
+		store: *v.asideStore(),
+		link:  sync.OnceFunc(v.linkAside),
+		paths: map[fileID]string{},
 	}
 	if on == job.ConflictSetAside {
 		if err := pl.restoreStop(ctx, v, to); err != nil {
@@ -49,7 +49,7 @@ func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*pl
 		return nil, err
 	}
 	defer s.close()
-	pl.makers = s.makers
+	pl.makers, pl.writers = s.makers, s.findWriters(on)
 	pl.blind = on != job.ConflictLeave && !s.tracked
 	if err := s.storeCorrections(); err != nil {
 		return nil, err
@@ -57,13 +57,6 @@ func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*pl
 	pl.followed = slices.DeleteFunc(slices.Sorted(maps.Values(s.dirs)), v.inRoots)
 	for id, f := range s.present {
 		pl.paths[id] = f.path
-		last := s.history(id).last
-		own := last.State == access.Own && last.Left == f.stamp() && f.last() // opens under another name are not seen
-		// Playback names the files whose records turn out to be incomplete.
-		facts := planner.File{Written: true, Saved: true, Sole: own, Others: filever.Same}
-		if pl.writers[id] = planner.Decide(facts, on).Writer; !facts.Sole && s.editedAfterMove(f) {
-			pl.writers[id] = aside.Overruled
-		}
 	}
 	found := s.conflicts()
 	if adopted, err := s.adoptRecreated(found); err != nil {
@@ -71,9 +64,7 @@ func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*pl
 	} else if adopted {
 		return v.plan(ctx, to, on)
 	}
-	if err := s.acceptPermissions(); isFull(err) {
-		pl.notes = append(pl.notes, job.Notef(job.NoteFile, "permissions that others have set since the checkpoint were rolled back, first those of %v; set them again", err))
-	} else if err != nil {
+	if err := s.acceptPermissions(); err != nil {
 		return nil, fmt.Errorf("keep the permissions that others have set: %w", err)
 	}
 	for _, c := range found {
@@ -81,7 +72,22 @@ func (v *volume) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*pl
 			return nil, fmt.Errorf("%s: %w", c.Path, err)
 		}
 	}
-	return pl, nil
+	return pl, estimator{survey: s, writers: pl.writers}.check()
+}
+
+// findWriters says whose data a playback discards from each file, unless the file has a conflict.
+func (s *survey) findWriters(on job.OnConflict) map[fileID]aside.Writer {
+	writers := map[fileID]aside.Writer{}
+	for id, f := range s.present {
+		last := s.history(id).last
+		own := last.State == access.Own && last.Left == f.stamp() && f.last() // opens under another name are not seen
+		// Playback names the files whose records turn out to be incomplete.
+		facts := planner.File{Written: true, Saved: true, Sole: own, Others: filever.Same}
+		if writers[id] = planner.Decide(facts, on).Writer; !facts.Sole && s.editedAfterMove(f) {
+			writers[id] = aside.Overruled
+		}
+	}
+	return writers
 }
 
 // resolve has one conflict decided, and records the decision for a playback that has to start over.
@@ -145,6 +151,8 @@ func copyChanged(store *aside.Store, name string, asked bool) (string, error) {
 	switch {
 	case out.Item != nil:
 		return "; should the job overwrite it, `lam aside` has a copy", err
+	case aside.LacksRoom(out.Unkept):
+		return "", out.Unkept
 	case out.Unkept != nil:
 		return fmt.Sprintf("; the job may overwrite it, and no copy was set aside (%v)", out.Unkept), err
 	}
@@ -270,7 +278,7 @@ func (pl *plan) apply(c aside.Change) error {
 }
 
 func (v *volume) asideStore() *aside.Store {
-	return &aside.Store{Dir: v.j.cfg.asideDir(v.place.path), Limit: v.j.cfg.AsideLimit, Room: v.space.affords}
+	return &aside.Store{Dir: v.j.cfg.asideDir(v.place.path), Limit: v.j.cfg.AsideLimit, Room: v.space.admitCopy}
 }
 
 // linkAside makes the store of a followed tree known beside the first journal, as it outlives the links to that tree.

@@ -74,12 +74,12 @@ func (e *epoch) noteLoss(id fileID, text string) {
 }
 
 // discard removes the journal of epoch n after its playback. A file that it could not restore is also wrong for
-// the previous epoch, which therefore takes over the loss record unless it has the whole file.
-func (e *epoch) discard(n job.Epoch) error {
+// the previous epoch, which therefore takes over the notes of the playback: a later attempt has to repeat them.
+func (e *epoch) discard(n job.Epoch, notes []string) error {
 	v := e.v
 	all, err := v.epochs()
 	if i := slices.Index(all, n); i > 0 {
-		err = e.passLosses(all[i-1])
+		err = e.passLosses(all[i-1], notes)
 	}
 	if err != nil {
 		return err
@@ -87,11 +87,11 @@ func (e *epoch) discard(n job.Epoch) error {
 	return v.discard(v.place.fd, epochName(n))
 }
 
-// passLosses moves the loss records, which needs less room than creating new ones. If even that
-// room is lacking, playback continues: it has reported the file this time.
-func (e *epoch) passLosses(to job.Epoch) error {
-	ids, err := list(e.dir.fd, losses)
-	if err != nil || len(ids) == 0 {
+// passLosses moves the loss records, which needs less room than creating new ones, unless the earlier epoch has the
+// whole file. The other notes get new records.
+func (e *epoch) passLosses(to job.Epoch, notes []string) error {
+	lost, err := e.table.List(losses)
+	if err != nil || len(lost)+len(notes) == 0 {
 		return err
 	}
 	before, err := e.v.open(to)
@@ -99,12 +99,22 @@ func (e *epoch) passLosses(to job.Epoch) error {
 		return err
 	}
 	defer before.close()
-	for _, id := range ids {
+	recorded := map[string]bool{}
+	for id, text := range lost {
+		recorded[text] = true
 		rec := record(losses, fileID(id))
 		if before.has(rec) || before.hasAll(fileID(id)) {
 			continue
 		}
-		if err := e.v.j.disk.rename(e.dir.fd, rec, before.dir.fd, rec, 0); err != nil && !isFull(err) {
+		if err := e.v.j.disk.rename(e.dir.fd, rec, before.dir.fd, rec, 0); err != nil {
+			return err
+		}
+	}
+	for _, text := range notes {
+		if recorded[text] {
+			continue
+		}
+		if err := before.note(record(losses, handleID([]byte(text))), shorten(text)); err != nil {
 			return err
 		}
 	}

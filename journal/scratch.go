@@ -100,7 +100,7 @@ func (f *outsideFile) releaseToImage(store *aside.Store, writer aside.Writer) er
 	if !st.Mode().IsRegular() {
 		c.Writer = aside.Job
 	}
-	if _, err = store.Apply(c); errors.Is(err, aside.ErrUnkept) { // no other job uses it
+	if _, err = store.Apply(c); errors.Is(err, aside.ErrUnkept) || aside.LacksRoom(err) { // no other job uses it
 		return c.Do()
 	}
 	return err

@@ -91,6 +91,9 @@ func (s *space) room() room {
 			r.Files = quota.Limit{Free: n(st.Ffree, 1), All: n(st.Files, 1)}
 		}
 	}
+	if s.quota == nil { // the volume is open only to be removed
+		return r
+	}
 	disk := r.Room
 	left, err := s.quota.Left()
 	r.Room, r.unseen = disk.Within(left), err

@@ -43,6 +43,7 @@ type Change struct {
 	File    string  // leads to the file, such as /proc/self/fd/5; "" for Path
 	Ranges  []Range // what is discarded, ascending; nil for the whole file
 	Removes bool    // Do takes the file's name and leaves its contents, so a hard link keeps them
+	Frees   int64   // bytes that Do frees on the store's disk
 	Writer  Writer
 	Do      func() error
 }
@@ -58,7 +59,7 @@ type Outcome struct {
 type Store struct {
 	Dir   string
 	Limit int64                   // the budget in bytes; 0: none
-	Room  func(bytes int64) error // refuses a copy that the disk cannot spare; may be nil
+	Room  func(bytes int64) error // refuses a copy that takes more than the disk can spare; may be nil
 
 	used            int64
 	counted, pruned bool
@@ -66,7 +67,7 @@ type Store struct {
 
 // Apply makes a change as far as its Writer allows.
 //
-// Expected errors: that of Do; ErrUnkept, with the reason, and nothing was changed.
+// Expected errors: that of Do; *RoomError, or ErrUnkept with any other reason, and nothing was changed.
 func (s *Store) Apply(c Change) (Outcome, error) {
 	out := Outcome{Left: c.Writer == Other}
 	if c.Writer != Job {
@@ -76,6 +77,8 @@ func (s *Store) Apply(c Change) (Outcome, error) {
 	switch {
 	case out.Left:
 		return out, nil
+	case LacksRoom(out.Unkept):
+		return Outcome{Left: true}, out.Unkept
 	case out.Unkept != nil:
 		return Outcome{Left: true}, fmt.Errorf("%w: %w", ErrUnkept, out.Unkept)
 	}

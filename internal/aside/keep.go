@@ -17,7 +17,7 @@ import (
 )
 
 // keep stores what a change discards. It returns no item if that is nothing.
-func (s *Store) keep(c Change) (*Item, error) {
+func (s *Store) keep(c Change) (_ *Item, err error) {
 	from, err := filesys.OpenToRead(c.File, unix.Chmod)
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: c.File, Err: err}
@@ -27,9 +27,10 @@ func (s *Store) keep(c Change) (*Item, error) {
 	if err != nil || m.Bytes == 0 {
 		return nil, err
 	}
+	defer func() { err = ExplainFull(err, filepath.Dir(s.Dir), m.Bytes) }()
 	if c.Writer != Overruled {
 		if s.Room != nil && (!c.Removes || !sameDevice(c.File, filepath.Dir(s.Dir))) { // a link takes no room
-			if err := s.Room(m.Bytes); err != nil {
+			if err := s.Room(max(0, m.Bytes-c.Frees)); err != nil {
 				return nil, err
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/wait"
@@ -32,6 +33,7 @@ type said struct {
 	Answer
 	Failure  *apierror.Error    `json:"failure,omitempty"`
 	Conflict *job.ConflictError `json:"conflict,omitempty"` // in place of Failure
+	Room     *aside.RoomError   `json:"room,omitempty"`     // likewise
 }
 
 // sentinels are the errors that callers look for, by the code under which each travels.
@@ -79,6 +81,9 @@ func Ask(ctx context.Context, to Asker, o Order) (Answer, error) {
 	}
 	if s.Conflict != nil {
 		return s.Answer, s.Conflict
+	}
+	if s.Room != nil {
+		return s.Answer, s.Room
 	}
 	if s.Failure == nil {
 		return s.Answer, nil
@@ -134,7 +139,7 @@ func stopWith(ctx context.Context, stop func()) (end func()) {
 // answered packs what the witness says, for Ask.
 func answered(a Answer, err error) ([]byte, error) {
 	s := said{Answer: a}
-	if err != nil && !errors.As(err, &s.Conflict) {
+	if err != nil && !errors.As(err, &s.Conflict) && !errors.As(err, &s.Room) {
 		s.Failure = &apierror.Error{Code: apierror.Internal, Text: err.Error()}
 		codes := sentinels()
 		for _, code := range slices.Sorted(maps.Keys(codes)) {

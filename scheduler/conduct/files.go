@@ -102,12 +102,14 @@ func (c *conductor) checkInputs() {
 	})
 }
 
-// failFiles ends a restart that a pod refuses because of changed files. After any other failure the pod is lost.
+// failFiles stops the job if a pod refuses its files: they were changed, or there is no room to roll them back. After
+// any other failure the pod is lost.
 func (c *conductor) failFiles(p job.PodIndex, what string, fail *apierror.Error) {
 	if fail.Exit != job.ExitConflict {
 		c.lose(p, c.rec.r.IsLost(p), what, fail)
 		return
 	}
+	c.rec.refused = true
 	c.finish(scheduler.End{Code: fail.Exit, Keep: true, Reason: fmt.Sprintf(
 		"not restarted%s: %s: %s", advice(fail, "choose --keep-changed or --set-aside-changed, or start afresh"), c.podText(p), fail.Text)})
 }

@@ -172,7 +172,7 @@ type Target struct {
 // RollBack restores the files to their state at an epoch, and returns what it could not restore. A missing
 // journal is such a note, and no error.
 //
-// Expected errors: job.ErrConflict, and nothing was changed; those of the file system, after which
+// Expected errors: job.ErrConflict, and nothing was changed; *aside.RoomError and those of the file system, after which
 // another claim may succeed.
 func (d *Driver) RollBack(ctx context.Context, to Target) ([]job.Note, error) {
 	d.back.Store(false)

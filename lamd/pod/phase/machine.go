@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/state/helper"
@@ -309,7 +310,7 @@ func failure(err error) error {
 		code = apierror.NotNow
 	case errors.Is(err, job.ErrConflict):
 		return apierror.New(code, "%w", err).WithExit(job.ExitConflict)
-	case errors.As(err, new(*helper.MissingError)):
+	case errors.As(err, new(*helper.MissingError)), aside.LacksRoom(err):
 		return apierror.New(apierror.Refused, "%w", err).WithExit(job.ExitConflict)
 	case apierror.FullDisk(err):
 		code = apierror.NoSpace

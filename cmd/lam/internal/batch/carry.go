@@ -58,7 +58,7 @@ func (c *carrier) carry(ctx context.Context) (unix.WaitStatus, error) {
 	if c.step == nil {
 		return c.unready(ctx, told, err)
 	}
-	if err != nil && c.guard == nil { // a guard restores its files first
+	if err = c.refuseOnFullDisk(ctx, err); err != nil && c.guard == nil { // a guard restores its files first
 		if failed := c.restoreOutput(ctx); failed != nil {
 			err = errors.Join(err, failed)
 		}

@@ -81,9 +81,16 @@ func (d *driver) printed(e job.Epoch) bool {
 }
 
 // rollBackOutput follows openStreams for a program that is about to run.
-func (c *carrier) rollBackOutput(from *ledger.Mark, afresh bool) {
+//
+// Expected errors: *aside.RoomError.
+func (c *carrier) rollBackOutput(from *ledger.Mark, afresh bool) error {
 	if notes := c.streams.RollBack(from, afresh); len(notes) > 0 {
 		c.report(notes)
 		_ = c.step.Save() // as in openStreams
 	}
+	err := c.streams.Refusal()
+	if err != nil {
+		c.streams.Drop()
+	}
+	return err
 }

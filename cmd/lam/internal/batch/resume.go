@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/workspace"
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/job"
 )
 
@@ -111,7 +112,9 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	if err := c.openStreams(ctx, &mark, true); err != nil {
 		return err
 	}
-	c.rollBackOutput(&mark, false)
+	if err := c.rollBackOutput(&mark, false); err != nil {
+		return err
+	}
 	c.exemptOutput(nil)
 	c.streams.Declare(e)
 	around := c.around(ctx)
@@ -120,6 +123,9 @@ func (c *carrier) restart(ctx context.Context, e job.Epoch) error {
 	notes, err := c.restore(ctx, e, around)
 	if err != nil {
 		c.streams.Drop()
+		if aside.LacksRoom(err) { // another node would find the same disk
+			return err
+		}
 		if err = c.notRestarted(e, err); errors.Is(err, job.ErrConflict) {
 			return err
 		}
@@ -151,9 +157,9 @@ func (c *carrier) restore(ctx context.Context, e job.Epoch, a Around) (notes []j
 		left := mark
 		left.Last = false
 		marks[e] = left
-		err = c.step.Save()
-		marks[e] = mark
 	}
+	err = c.step.Save() // also finds a full disk before the program runs
+	marks[e] = mark
 	if err == nil {
 		c.program, notes, err = c.Engine.Restart(ctx, c.images, e, a)
 	}

@@ -63,7 +63,9 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 	if err := c.openStreams(ctx, nil, true); err != nil {
 		return err
 	}
-	c.rollBackOutput(nil, afresh)
+	if err := c.rollBackOutput(nil, afresh); err != nil {
+		return err
+	}
 	if afresh {
 		c.Say(fmt.Sprintf("starting afresh, as %v", c.conflict)) // after the log was truncated
 	} else if err := c.rollBackToStart(ctx); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/wait"
@@ -39,7 +40,8 @@ type nodesProgram struct {
 	gone   chan struct{} // closed when the program is lost: what is left of it can be stored until Close
 	ended  chan struct{} // closed when nothing of it is left; then these are set
 	status unix.WaitStatus
-	lost   bool // it did not end by itself
+	lost   bool   // it did not end by itself
+	reason string // the cluster's, if it was lost
 }
 
 // follow runs mpirun until the job ends.
@@ -64,6 +66,7 @@ func (r *nodesProgram) follow(ctx context.Context, mpirun func(context.Context) 
 	if err == nil && detail.Spec.Preflight && code == job.ExitUsage { // another run would end alike
 		return
 	}
+	r.reason = detail.Reason
 	if r.lost = err != nil || !detail.Own; r.lost && code == 128+int(unix.SIGKILL) {
 		r.status, r.lost = unix.WaitStatus(unix.SIGKILL), false // like an OOM kill: it did not end by itself either
 	}
@@ -298,6 +301,9 @@ func (r *nodesProgram) Wait(ctx context.Context) (unix.WaitStatus, error) {
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	case <-r.gone:
+		if aside.QuotesRoomError(r.reason) {
+			return 0, &apierror.Exit{Code: job.ExitConflict, Err: conflictError{errors.New(r.reason)}}
+		}
 		if r.status.ExitStatus() == job.ExitConflict { // mpirun has listed the files; another run would end alike
 			return 0, &apierror.Exit{Code: job.ExitConflict, Err: job.ErrConflict}
 		}

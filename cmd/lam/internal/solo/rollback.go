@@ -78,6 +78,11 @@ func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra
 	if _, err := pod.Stop(ctx); err != nil {
 		return nil, err
 	}
+	if way.Plays() { // a refusal in the middle of the rollback would end the program
+		if err := undo.CheckRoom(ctx, way.Files, state.Epoch); err != nil {
+			return nil, err
+		}
+	}
 	epoch := img.Manifest().Epoch
 	r, err := pod.Rollback(ctx, epoch, uint64(time.Now().UnixNano())) //nolint:gosec // any number that was not used
 	var refusal *pause.Refusal

@@ -109,10 +109,14 @@ func (t *Streams) restoreLog(l *log, was ledger.LogMark, resumes bool) (int64, e
 	onlyOthersWrote := (j.Number != "" || j.ID == "") && end == size && was.Behind == 0
 	switch {
 	case !resumes && !l.shared:
-		if l.intact && !onlyMessages(l.path, was.Size, size) && t.step.truncate(l.path, size, was.Size, aside.Unknown) { // it was not emptied
+		if !l.intact || onlyMessages(l.path, was.Size, size) {
+			return 0, nil
+		}
+		cut, err := t.step.truncate(l.path, size, was.Size, aside.Unknown) // it was not emptied
+		if cut {
 			_, _ = l.Seek(0, io.SeekEnd) // it is a regular file
 		}
-		return 0, nil
+		return 0, err
 	case l.intact && (l.shared || t.Config.Exact && onlyOthersWrote):
 		return was.Size, nil
 	case l.shared && l.path == was.Path && !t.Config.Exact && t.named(l).ByName(): // the job may have emptied it

@@ -7,12 +7,14 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/internal/aside"
 )
 
 // owner says to whom an output file belongs, and so what may be done to it.
@@ -79,7 +81,7 @@ func (f file) end() (int64, error) {
 func (f file) putBack(copied string, to int64) error {
 	if to > 0 { // else there may be no copy
 		if err := f.fill(copied, to); err != nil {
-			return err
+			return aside.ExplainFull(err, filepath.Dir(f.path), to)
 		}
 	}
 	if err := f.Truncate(to); err != nil || f.appends {

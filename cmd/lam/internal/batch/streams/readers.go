@@ -27,7 +27,9 @@ const readerWait = 500 * time.Millisecond
 // rewindReaders is called before the readers of output i get all of it again from the spool's file. It
 // removes the earlier copy from the files that they append to. If such a file has got anything but that
 // copy, it stays as it is, which is a finding. Unless the program resumes, the spool is emptied, so the copy is set aside.
-func (t *Streams) rewindReaders(i int, spooled string, resumes bool) {
+//
+// Expected errors: *aside.RoomError.
+func (t *Streams) rewindReaders(i int, spooled string, resumes bool) error {
 	by := aside.Unknown
 	if resumes {
 		by = aside.Job
@@ -43,9 +45,13 @@ func (t *Streams) rewindReaders(i int, spooled string, resumes bool) {
 		known = known || resumes && onlyCopy(path, 0, size, spooled) // the last run has overwritten it
 		switch {
 		case !printed || !known || size <= was.Bytes || endSum(path, was.Bytes) != was.Sum || onlyMessages(path, was.Bytes, size):
-		case s.cutCopies(path, key, size, spooled, by):
-			size = was.Bytes
 		default:
+			if cut, err := s.cutCopies(path, key, size, spooled, by); err != nil {
+				return err
+			} else if cut {
+				size = was.Bytes
+				break
+			}
 			s.Notes = append(s.Notes, job.Notef(job.NoteOutput, "lines of %s may be there twice: the reader of the program's pipe appends to it, and gets all output again in every run (let it overwrite a file of its own)", path))
 		}
 		if s.Record.ReaderLogs == nil {
@@ -53,11 +59,12 @@ func (t *Streams) rewindReaders(i int, spooled string, resumes bool) {
 		}
 		s.Record.ReaderLogs[key] = ledger.ReaderLog{Bytes: size, Sum: endSum(path, size)}
 	}
+	return nil
 }
 
 // cutCopies takes the file of a ReaderLog back if all that it has got is the spooled output of this step,
 // followed by that of later steps. Theirs is set aside: the script may not call them again.
-func (s stepOutputs) cutCopies(path, key string, size int64, spooled string, by aside.Writer) bool {
+func (s stepOutputs) cutCopies(path, key string, size int64, spooled string, by aside.Writer) (bool, error) {
 	to := s.Record.ReaderLogs[key].Bytes
 	spools := map[int64]string{to: spooled} // by where their copies begin
 	steps, _ := os.ReadDir(s.Ledger.Dir)    // then their lines are those of others
@@ -75,7 +82,7 @@ func (s stepOutputs) cutCopies(path, key string, size int64, spooled string, by 
 	starts := append(slices.Sorted(maps.Keys(spools)), size)
 	for i, end := range starts[1:] {
 		if !onlyCopy(path, starts[i], end, spools[starts[i]]) {
-			return false
+			return false, nil
 		}
 	}
 	return s.truncate(path, size, to, by)

@@ -19,7 +19,7 @@ const mostMoved = 16 << 20
 
 // RollBack removes from the shared logs what the program has written since from, or since its first start if that
 // is nil, and records their writers from now on. It returns notes on the output that may be there twice. The
-// step has to be saved afterwards.
+// step has to be saved afterwards, and the program must not run if there is a Refusal.
 func (t *Streams) RollBack(from *ledger.Mark, afresh bool) []job.Note {
 	r, start := &t.step.Record, map[int]ledger.LogMark{}
 	t.step.Notes = nil
@@ -33,6 +33,9 @@ func (t *Streams) RollBack(from *ledger.Mark, afresh bool) []job.Note {
 		} else if t.Config.Relayed {
 			l.record = &Appends{log: l.reader}
 		}
+		if t.refusal != nil {
+			return t.step.Notes
+		}
 		if from != nil {
 			t.moveToAlias(l, was)
 		}
@@ -43,6 +46,9 @@ func (t *Streams) RollBack(from *ledger.Mark, afresh bool) []job.Note {
 	}
 	return append(t.step.Notes, t.duplicates(from, t.Config.Exact)...)
 }
+
+// Refusal returns the *aside.RoomError that has stopped RollBack, or nil.
+func (t *Streams) Refusal() error { return t.refusal }
 
 func (t *Streams) note(kind job.NoteKind, format string, args ...any) {
 	t.step.Notes = append(t.step.Notes, job.Notef(kind, format, args...))
@@ -61,6 +67,11 @@ func (t *Streams) rollBackShared(l *log, was ledger.LogMark, ran, afresh bool) {
 	if ran && size+was.Size > 0 {
 		spans := a.between(was.Size, size, rest)
 		if !l.intact || afresh && !l.private && hasWriter(spans, byProgram) || !t.removeOwn(l, spans) {
+			if t.refusal != nil { // the next attempt must tell the program's lines from the messages that follow
+				a.add(min(settled, size), size, rest, stopped)
+				a.close()
+				return
+			}
 			t.note(job.NoteOutput, "what the program wrote to %s in an earlier run may be there twice (give it a file of its own, with >, or with %%j or %%A_%%a in its name)", l.path)
 		}
 		settled = min(settled, was.Size)
@@ -120,7 +131,8 @@ func (t *Streams) removeOwn(l *log, spans []span) bool {
 	if !l.private && (remote && hasWriter(spans, byName) || othersWriteTo(l.File, t.Config.Caller)) { // their next line could be lost
 		return false
 	}
-	if !t.step.truncate(l.path, spans[len(spans)-1].End, spans[first].At, aside.Unknown) {
+	var cut bool
+	if cut, t.refusal = t.step.truncate(l.path, spans[len(spans)-1].End, spans[first].At, aside.Unknown); !cut {
 		return false
 	}
 	_, err := stays.WriteTo(l.File)

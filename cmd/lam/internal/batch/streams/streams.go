@@ -47,6 +47,7 @@ type Streams struct {
 	inherited inheritance
 	inputFile *ledger.InputFile // at the last checkpoint
 	unwatch   []func()          // they end the goroutines of watches
+	refusal   error             // see Refusal
 }
 
 // Open makes the streams as they were at from, nil for the start of the program.
@@ -82,12 +83,12 @@ func (t *Streams) Open(ctx context.Context, step *ledger.Step, own Stdio, from *
 	}
 	for i, path := range through {
 		if path != "" {
-			t.rewindReaders(i, path, from != nil)
+			err = errors.Join(err, t.rewindReaders(i, path, from != nil))
 		}
 	}
 	for i, path := range through { // only now: their readers write to what was put back
-		if path != "" {
-			err = errors.Join(err, t.spool(i, path, from))
+		if path != "" && err == nil {
+			err = t.spool(i, path, from)
 		}
 	}
 	if err != nil {

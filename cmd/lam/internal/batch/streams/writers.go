@@ -121,17 +121,21 @@ func applyOrName(step *ledger.Step, change aside.Change) error {
 
 // truncate cuts a file that others may append to from size to a length, and reports whether it did. Bytes
 // of an unknown writer are cut only if they could be set aside.
-func (s stepOutputs) truncate(path string, size, to int64, by aside.Writer) bool {
+//
+// Expected errors: *aside.RoomError.
+func (s stepOutputs) truncate(path string, size, to int64, by aside.Writer) (bool, error) {
 	change := aside.Change{Path: path, Writer: by, Ranges: []aside.Range{{At: to, End: size}}, Do: func() error { return nil }}
-	if _, err := s.Apply(change); err != nil {
-		return false
+	_, err := s.Apply(change)
+	if aside.LacksRoom(err) {
+		return false, err
 	}
-	if st, err := os.Stat(path); err != nil || st.Size() != size {
-		return false
+	st, failed := os.Stat(path)
+	if unchanged := err == nil && failed == nil && st.Size() == size; !unchanged {
+		return false, nil
 	}
 	change.Writer, change.Do = aside.Job, func() error { return os.Truncate(path, to) }
-	_, err := s.Apply(change)
-	return err == nil
+	_, err = s.Apply(change)
+	return err == nil, nil
 }
 
 // lineStart returns where the line at an offset begins, looking back at most a page.

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -122,7 +123,7 @@ func ChoiceArgs(on job.OnConflict) []string {
 // Explain adds the user's choices to the error of a restart that was refused because of changed files; other
 // errors are returned as they are. afresh is the last line, which says how to start from the beginning.
 func Explain(err error, afresh string) error {
-	if apierror.ExitCode(err) != job.ExitConflict || errors.As(err, new(*helper.MissingError)) {
+	if apierror.ExitCode(err) != job.ExitConflict || errors.As(err, new(*helper.MissingError)) || aside.QuotesRoomError(err.Error()) {
 		return err
 	}
 	return fmt.Errorf("%w\nNot restarted; the checkpoint is still usable. Repeat the command with one of:\n  --keep-changed       %s\n  --set-aside-changed  %s\n%s",

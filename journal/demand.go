@@ -1,0 +1,189 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/planner"
+)
+
+// demand estimates the room that a rollback needs on one volume. The rollback is refused by this estimate before it
+// changes a file. If the disk fills up all the same, the rollback stops, and keeps its records for another attempt.
+type demand struct {
+	copies   int64 // bytes that are set aside, beyond those that are cut off from their files
+	restored int64 // bytes that files get back
+	freed    int64 // bytes of the job's new files, which are removed
+	moved    int64 // the most bytes that exist twice while the end of one file is set aside
+	items    int64 // in the store
+}
+
+// itemBytes is what an item in the store takes beyond its data: a manifest, and part of a block.
+const itemBytes = 8 << 10
+
+// setAside counts a copy of some bytes, of which the last cut ones then leave their file.
+func (d *demand) setAside(bytes, cut int64) {
+	if bytes > 0 {
+		d.copies, d.moved, d.items = d.copies+bytes-cut, max(d.moved, cut), d.items+1
+	}
+}
+
+// explain returns the refusal that names the demand.
+func (d *demand) explain(s *space, r room) *aside.RoomError {
+	bytes := d.copies + d.restored - d.freed + max(d.moved, r.headroom(d.copies)) + d.items*itemBytes
+	return &aside.RoomError{Dir: path.Dir(s.v.place.path), Bytes: max(0, bytes), Files: 2 * d.items}
+}
+
+// compare refuses a demand that exceeds the free room.
+func (d *demand) compare(s *space) error {
+	if *d == (demand{}) { // spares the question to a quota server
+		return nil
+	}
+	r := s.room()
+	if refusal := d.explain(s, r); refusal.Bytes > r.Bytes.Free || refusal.Files > r.Files.Free {
+		return refusal
+	}
+	return nil
+}
+
+// check frees what the journals no longer need, until the demand fits.
+//
+// Expected errors: *aside.RoomError.
+func (d *demand) check(s *space) error {
+	return s.v.withRoom(func() error { return d.compare(s) })
+}
+
+// headroom is what copies of some size leave free for the resumed job.
+func (r room) headroom(copies int64) int64 { return min(copies, reserve, r.Bytes.All/20) }
+
+// admitCopy is aside.Store.Room.
+func (s *space) admitCopy(bytes int64) error {
+	if bytes < notable {
+		return nil
+	}
+	return (&demand{copies: bytes}).check(s)
+}
+
+// estimator finds the demand of a playback.
+type estimator struct {
+	survey  *survey
+	writers map[fileID]aside.Writer // as in plan
+	exact   bool                    // read the files; without it, all of a saved file counts as overwritten
+}
+
+// check reads files only if room is short.
+//
+// Expected errors: *aside.RoomError.
+func (x estimator) check() error {
+	space := &x.survey.v.space
+	if x.estimate().compare(space) == nil {
+		return nil
+	}
+	x.exact = true
+	return x.estimate().check(space)
+}
+
+func (x estimator) estimate() *demand {
+	d, all := &demand{}, maps.Clone(x.survey.present)
+	for _, f := range x.survey.kept() {
+		all[f.id] = f
+	}
+	for id, f := range all {
+		writer := x.writers[id]
+		switch {
+		case writer == aside.Other:
+		case x.survey.history(id).old:
+			x.addContents(d, f, writer)
+		case writer == aside.Job:
+			d.freed += f.takes()
+		case f.stamp().Size > 0: // a link sets it aside
+			d.items++
+		}
+	}
+	return d
+}
+
+// addContents follows a file of the epoch through the journals, from the newest to the oldest.
+func (x estimator) addContents(d *demand, f located, writer aside.Writer) {
+	size := f.stamp().Size
+	for _, l := range slices.Backward(x.survey.layers) {
+		was, noted := l.inodes[f.id]
+		if !noted {
+			continue
+		}
+		var saved int64
+		for _, kind := range []string{contents, blocks} {
+			kept, _ := l.e.dir.look(record(kind, f.id)) // else it takes nothing
+			saved += kept.takes()
+		}
+		d.restored += max(0, min(was.size-size, saved))
+		if writer != aside.Job {
+			bytes := min(x.countDiscarded(l, f, size, saved > 0), f.takes())
+			d.setAside(bytes, min(bytes, max(0, size-was.size)))
+		}
+		size, writer = was.size, aside.Unknown // as in rollBackContents
+	}
+}
+
+// countDiscarded returns how many of the first size bytes of a file one journal discards.
+func (x estimator) countDiscarded(l *layer, f located, size int64, saved bool) (bytes int64) {
+	was := l.inodes[f.id].size
+	if !saved {
+		return max(0, size-was)
+	}
+	if !x.exact {
+		return size
+	}
+	parts, err := l.discarded(f.path, f.id, was)
+	if err != nil {
+		return size
+	}
+	for _, part := range parts {
+		bytes += max(0, min(part.End, size)-part.At)
+	}
+	return bytes
+}
+
+// estimateOutside finds the demand of the files outside. Their copies go to the journal's disk, where they free nothing.
+func estimateOutside(files []*outsideFile, on job.OnConflict) *demand {
+	d := &demand{}
+	for _, f := range files {
+		if do := planner.Decide(f.facts(), on); do.Action == planner.RollBack && do.Writer != aside.Job && !f.forEngine() {
+			d.setAside(f.now.File.Size-f.base.File.Size, 0)
+		}
+	}
+	return d
+}
+
+// explainFull turns a full disk that has stopped a playback into a refusal with the demand of the next attempt.
+func explainFull(ctx context.Context, v *volume, to job.Epoch, cause error) error {
+	var refusal *aside.RoomError
+	if !errors.As(aside.ExplainFull(cause, path.Dir(v.place.path), 0), &refusal) {
+		return cause
+	}
+	if s, err := v.survey(ctx, to); err == nil {
+		defer s.close()
+		next := estimator{s, s.findWriters(v.j.onConflict), true}.estimate().explain(&v.space, v.space.room())
+		refusal.Bytes, refusal.Files = max(refusal.Bytes, next.Bytes), max(refusal.Files, next.Files)
+	}
+	return refusal
+}
+
+// CheckRoom returns the error with which RollBack would refuse an epoch for lack of room. It changes no file of the
+// job, and leaves all other faults to RollBack.
+func (j *Journal) CheckRoom(ctx context.Context, to job.Epoch) error {
+	defer j.standStill()()
+	j.trees.attach()
+	var errs []error
+	for _, v := range j.volumes {
+		if s, err := v.survey(ctx, to); err == nil {
+			errs = append(errs, estimator{survey: s, writers: s.findWriters(j.onConflict)}.check())
+			s.close()
+		}
+	}
+	return errors.Join(errs...)
+}
