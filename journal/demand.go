@@ -7,7 +7,10 @@ import (
 	"path"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/planner"
 )
@@ -88,15 +91,11 @@ func (x estimator) check() error {
 }
 
 func (x estimator) estimate() *demand {
-	d, all := &demand{}, maps.Clone(x.survey.present)
-	for _, f := range x.survey.kept() {
-		all[f.id] = f
-	}
-	for id, f := range all {
-		writer := x.writers[id]
-		switch {
+	d := &demand{}
+	for id, f := range x.listFiles() {
+		switch writer := x.writers[id]; {
 		case writer == aside.Other:
-		case x.survey.history(id).old:
+		case slices.ContainsFunc(x.survey.layers, func(l *layer) bool { return l.inodes[id].is(unix.S_IFREG) }):
 			x.addContents(d, f, writer)
 		case writer == aside.Job:
 			d.freed += f.takes()
@@ -107,43 +106,67 @@ func (x estimator) estimate() *demand {
 	return d
 }
 
-// addContents follows a file of the epoch through the journals, from the newest to the oldest.
+// listFiles returns the regular files that the job has touched, also those that a journal keeps after their removal.
+func (x estimator) listFiles() map[fileID]located {
+	all := maps.Clone(x.survey.present)
+	for _, l := range x.survey.layers {
+		ids, _ := list(l.e.dir.fd, files) // playback reports the error
+		for _, id := range ids {
+			kept := record(files, fileID(id))
+			if f, err := l.e.dir.look(kept); err == nil && f.is(unix.S_IFREG) {
+				all[f.id] = located{f, in(l.e.dir.fd, kept)}
+			}
+			progress.Made()
+		}
+	}
+	return all
+}
+
+// addContents follows a file through the journals, from the newest to the oldest. Only the first of them finds the
+// file as it is now; the others get an upper bound.
 func (x estimator) addContents(d *demand, f located, writer aside.Writer) {
-	size := f.stamp().Size
+	size, takes, exact := f.stamp().Size, f.takes(), x.exact
 	for _, l := range slices.Backward(x.survey.layers) {
 		was, noted := l.inodes[f.id]
 		if !noted {
 			continue
 		}
-		var saved int64
-		for _, kind := range []string{contents, blocks} {
-			kept, _ := l.e.dir.look(record(kind, f.id)) // else it takes nothing
-			saved += kept.takes()
+		saved, cut := l.measureSaved(f.id), max(0, size-was.size)
+		discarded := cut
+		if saved > 0 && writer != aside.Job {
+			if discarded = size; exact {
+				discarded = l.countDiscarded(f)
+			} else if size > wholeUpTo && !l.e.has(record(contents, f.id)) {
+				discarded = min(size, saved+cut)
+			}
 		}
-		d.restored += max(0, min(was.size-size, saved))
 		if writer != aside.Job {
-			bytes := min(x.countDiscarded(l, f, size, saved > 0), f.takes())
-			d.setAside(bytes, min(bytes, max(0, size-was.size)))
+			d.setAside(min(discarded, takes), min(cut, takes))
 		}
-		size, writer = was.size, aside.Unknown // as in rollBackContents
+		grown := max(0, min(was.size-size, saved))
+		d.restored += grown
+		size, takes, exact, writer = was.size, takes+grown, exact && saved+cut == 0, aside.Unknown // as in rollBackContents
+		progress.Made()
 	}
 }
 
-// countDiscarded returns how many of the first size bytes of a file one journal discards.
-func (x estimator) countDiscarded(l *layer, f located, size int64, saved bool) (bytes int64) {
-	was := l.inodes[f.id].size
-	if !saved {
-		return max(0, size-was)
+// measureSaved returns the bytes that the copy and the blocks of a file take in a journal.
+func (l *layer) measureSaved(id fileID) (bytes int64) {
+	for _, kind := range []string{contents, blocks} {
+		kept, _ := l.e.dir.look(record(kind, id)) // else it takes nothing
+		bytes += kept.takes()
 	}
-	if !x.exact {
-		return size
-	}
-	parts, err := l.discarded(f.path, f.id, was)
+	return bytes
+}
+
+// countDiscarded returns how many bytes of a file the playback of a journal discards.
+func (l *layer) countDiscarded(f located) (bytes int64) {
+	parts, err := l.discarded(f.path, f.id, l.inodes[f.id].size)
 	if err != nil {
-		return size
+		return f.stamp().Size
 	}
 	for _, part := range parts {
-		bytes += max(0, min(part.End, size)-part.At)
+		bytes += part.End - part.At
 	}
 	return bytes
 }
@@ -175,7 +198,12 @@ func explainFull(ctx context.Context, v *volume, to job.Epoch, cause error) erro
 
 // CheckRoom returns the error with which RollBack would refuse an epoch for lack of room. It changes no file of the
 // job, and leaves all other faults to RollBack.
-func (j *Journal) CheckRoom(ctx context.Context, to job.Epoch) error {
+func CheckRoom(ctx context.Context, cfg Config, to job.Epoch) error {
+	j, err := Find(cfg)
+	if err != nil {
+		return nil //nolint:nilerr // see above
+	}
+	defer j.Close()
 	defer j.standStill()()
 	j.trees.attach()
 	var errs []error

@@ -39,6 +39,7 @@ func (j *Journal) watch(ctx context.Context) {
 		for _, v := range j.volumes {
 			if !j.found && v.isInUse() {
 				v.space.ease()
+				j.findRemoval(v)
 			}
 		}
 		j.mu.RUnlock()
@@ -130,13 +131,13 @@ type held struct {
 	size int64
 }
 
-// giveUp gives up kept files, the largest first, until there are bytes to spare. It returns false
-// if it freed nothing.
+// giveUp gives up kept files until there are bytes to spare: first those of epochs that are only a
+// fallback, and the largest first. It returns false if it freed nothing.
 func (s *space) giveUp(r room, taken amount) (freed bool) {
 	if r.spare(taken) >= 0 {
 		return false
 	}
-	var all []held
+	var fallbacks, needed []held
 	epochs, _ := s.v.epochs()
 	for _, n := range slices.Backward(epochs) { // among equals the newest first: an older copy does not need it
 		e, err := s.v.open(n)
@@ -145,12 +146,18 @@ func (s *space) giveUp(r room, taken amount) (freed bool) {
 		}
 		defer e.close()
 		p := &player{e: e}
-		if held := p.holds(); len(held) > 0 && p.load() == nil { // there may be very many records
-			all = append(all, held...)
+		switch held := p.holds(); {
+		case len(held) == 0 || p.load() != nil: // there may be very many records
+		case s.v.j.isFallback(n):
+			fallbacks = append(fallbacks, held...)
+		default:
+			needed = append(needed, held...)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b held) int { return cmp.Compare(b.size, a.size) })
-	for _, h := range all {
+	for _, all := range [][]held{fallbacks, needed} {
+		slices.SortStableFunc(all, func(a, b held) int { return cmp.Compare(b.size, a.size) })
+	}
+	for _, h := range slices.Concat(fallbacks, needed) {
 		if r.spare(taken) >= 0 || s.v.isPlaying() {
 			break
 		}

@@ -59,6 +59,8 @@ func (c Config) filled() Config {
 // calling thread, with its rights and umask, and note the previous state first. Their errors are
 // those of the system call, as a unix.Errno, or ErrOutside.
 type Journal struct {
+	lossTracker
+
 	writes    lazyWriteLog
 	movedLogs sync.Map // the paths that this node has renamed a Log to
 
@@ -168,6 +170,7 @@ func (j *Journal) Begin(ctx context.Context, epoch, oldest job.Epoch, writers []
 		notes = append(notes, v.shared...)
 		v.shared = nil
 	}
+	defer j.trackEpoch(epoch, slices.Clone(j.volumes))()
 	more, err := j.keepWriters(ctx, writers)
 	listImaged(j, epoch, writers)
 	listHeldCaches(j, epoch, writers)
@@ -186,6 +189,7 @@ func (j *Journal) Begin(ctx context.Context, epoch, oldest job.Epoch, writers []
 func (j *Journal) Drop(before job.Epoch) error {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
+	j.trackCommit() // epochs are dropped after a commit
 	var errs []error
 	for _, v := range j.volumes {
 		v.neighbours.markAppends()
@@ -195,6 +199,7 @@ func (j *Journal) Drop(before job.Epoch) error {
 		}
 		if from < v.oldest && v.space.nearlyFull() {
 			from = v.oldest
+			j.recordLoss(from-1, describeRemoval(v.place.path))
 		}
 		errs = append(errs, v.drop(func(e job.Epoch) bool { return e < from }), dropLogs(v, from))
 	}
@@ -288,6 +293,7 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 			return notes, fmt.Errorf("journal: back to epoch %d in %s: %w", to, v.place.path, explainFull(ctx, v, to, err))
 		}
 	}
+	j.trackRollback(to, j.volumes)
 	j.sweep()
 	return notes, nil
 }
@@ -302,6 +308,7 @@ var ErrUnknownEpoch = errors.New("no journal of that epoch")
 func (j *Journal) End() error {
 	defer j.standStill()()
 	j.wg.Wait()
+	j.trackRollback(0, nil) // this removal is no loss
 	var errs []error
 	j.trees.attach()
 	for _, v := range slices.Backward(j.volumes) { // the first one leads to the others

@@ -109,14 +109,14 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("notes: %q", notes)
 	}
 	notes = r.back(4, "a")
-	if len(notes) != 2 || !strings.Contains(notes[1], "/a stays as it is") || !strings.Contains(notes[0], "/b could not be kept: the disk was nearly full") {
+	if len(notes) != 1 || !strings.Contains(notes[0], "/b could not be kept: the disk was nearly full") {
 		t.Errorf("notes of the way back: %q", notes)
 	}
 	got := snapshot(t, r.dir)
-	if got["c"] != want["c"] || got["a"] == want["a"] { // nobody has watched who wrote to it, and there is no room to set it aside
+	if got["c"] != want["c"] || got["a"] != want["a"] {
 		t.Errorf("files: %q", got)
 	}
-	if notes = r.back(4, "again"); len(notes) != 2 {
+	if notes = r.back(4, "again"); len(notes) != 1 {
 		t.Errorf("notes of the second rollback: %q", notes)
 	}
 }

@@ -169,6 +169,9 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 	if err := estimateOutside(logs.files, v.j.onConflict).check(&v.space); err != nil {
 		return nil, err
 	}
+	if err := v.discard(v.place.fd, outsideStop); err != nil { // else another attempt takes our changes for those of others
+		return nil, err
+	}
 	if err := logs.restoreNames(v, to, store); err != nil {
 		return nil, err
 	}
@@ -224,7 +227,7 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 			}
 		}
 	}
-	return notes, v.discard(v.place.fd, outsideStop)
+	return notes, nil
 }
 
 // restoreNames brings back the small files and the links that the job has removed, and takes them out of the logs.

@@ -37,7 +37,7 @@ func TestNoHarmOnNodes(t *testing.T) {
 			for range 2 {
 				w.checkpoint()
 				if w.burst(); w.rnd.IntN(2) == 0 {
-					w.beginEpoch() // it is never committed
+					w.trackEpoch() // it is never committed
 					w.burst()
 				}
 				w.rollBack()
@@ -101,7 +101,7 @@ func (w *race) burst() {
 	wg.Wait()
 }
 
-func (w *race) beginEpoch() {
+func (w *race) trackEpoch() {
 	w.begun++
 	w.Log("epoch", w.begun)
 	for _, n := range w.nodes {
@@ -110,7 +110,7 @@ func (w *race) beginEpoch() {
 }
 
 func (w *race) checkpoint() {
-	w.beginEpoch()
+	w.trackEpoch()
 	w.committed, w.want, w.savedTokens, w.disturbed = w.begun, snapshot(w.T, w.dir), int(w.counter.Load()), false
 	w.ok(w.j.Drop(w.committed))
 }

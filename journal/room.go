@@ -38,13 +38,17 @@ func (s *space) makeRoom() bool {
 		return true
 	}
 	all, err := s.v.epochs()
-	return err == nil && len(all) > 1 && all[0] < s.v.oldest && s.v.discard(s.v.place.fd, epochName(all[0])) == nil
+	if err != nil || len(all) < 2 || all[0] >= s.v.oldest {
+		return false
+	}
+	s.v.j.recordLoss(all[0], describeRemoval(s.v.place.path)) // a checkpoint outside of the cluster may need it
+	return s.v.discard(s.v.place.fd, epochName(all[0])) == nil
 }
 
-// nearlyFull reports whether less than a tenth of the disk is left, or of the quota.
+// nearlyFull reports whether less than a tenth of the disk is left, or of the quota, and that is little.
 func (s *space) nearlyFull() bool {
 	r := s.room()
-	return r.Bytes.Free < r.Bytes.All/10
+	return r.Bytes.Free < min(r.Bytes.All/10, 2*(reserve+aheadBytes))
 }
 
 // lose records for the user that a file will not be rolled back. The disk may have no room for the
@@ -62,8 +66,12 @@ func (e *epoch) lose(id fileID, file string, why error) {
 
 // warn reports a file now and at every rollback. Nothing more of the file is kept.
 func (e *epoch) warn(id fileID, text string) {
-	e.v.tell(text)
 	e.noteLoss(id, text)
+	e.v.j.recordLoss(e.n, text)
+	// What is told counts against the next rollback, which does not need the journals before its epoch.
+	if !e.v.j.isFallback(e.n) || !e.has(record(losses, id)) {
+		e.v.tell(text)
+	}
 }
 
 func (e *epoch) noteLoss(id fileID, text string) {
@@ -124,6 +132,7 @@ func (e *epoch) passLosses(to job.Epoch, notes []string) error {
 // tell keeps a line for the user until the next epoch. A full disk may cause many.
 func (v *volume) tell(text string) {
 	const most = 1000
+	v.j.recordLoss(v.j.currentEpoch(), text)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	switch n := len(v.losses); {

@@ -183,6 +183,7 @@ func (k *keeping) keepContents(e *epoch, s *spot, w Writer, again, announced boo
 		return "", nil
 	}
 	note = s.path() + " (" + job.SizeText(size) + ") is too large to be kept at each checkpoint: what is changed in place stays"
+	k.j.recordLoss(e.n, note)
 	return note, e.note(record(losses, f.id), note)
 }
 

@@ -98,7 +98,8 @@ and stopped instead.
 Exit codes:
   0      all ranks ended with 0, after any number of recoveries
   64     wrong usage, an unknown program, or a failed --preflight
-  65     somebody else changed the job's files; the checkpoint is kept
+  65     somebody else changed the job's files, or there is no room to roll them back;
+         the checkpoint is kept
   69     no nodes or slots, or a lost node was not replaced
   70     the program ended with 0, but its output or files may differ from those of an
          undisturbed run; or an internal error

@@ -46,6 +46,8 @@ type Command struct {
 	Stay    *Stay    `json:"stay,omitempty"`
 	Object  *Object  `json:"object,omitempty"`
 	Warn    *Warn    `json:"warn,omitempty"`
+
+	ReportLoss *ReportLoss `json:"report_loss,omitempty"`
 }
 
 // Join adds a node, or reports a restart of its lamd (higher Session) or of the node itself (higher Boot: the

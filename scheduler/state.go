@@ -112,6 +112,8 @@ type Job struct {
 	Replaced []Replaced `json:"replaced,omitempty"` // its pods on nodes that were declared dead, if its files go back with it
 	Wrote    bool       `json:"wrote,omitempty"`    // a recovery found that its ranks write such files
 
+	JournalLoss job.JournalLoss `json:"journal_loss,omitzero"` // the newest; a later epoch makes it harmless
+
 	Unprotected string     `json:"unprotected,omitempty"` // why the newest checkpoint failed, "" when it did not
 	Missed      int        `json:"missed,omitempty"`      // checkpoints that failed since the newest commit
 	Passing     bool       `json:"passing,omitempty"`     // each of these had a cause that may be transient
@@ -343,13 +345,13 @@ const copiesMin = 2
 
 // Protected says how safe a job is: "NO" without a committed epoch, "AT_RISK"
 // when some image has fewer living holders than asked for, or a single one, or ranks do
-// not reach each other, otherwise "YES".
+// not reach each other, or its files cannot be rolled back, otherwise "YES".
 func (s *State) Protected(j *Job) string {
 	e := j.Newest()
 	if e == nil {
 		return "NO"
 	}
-	if j.Silent != "" {
+	if j.Silent != "" || j.FilesAtRisk() != "" {
 		return "AT_RISK"
 	}
 	for _, im := range e.Images {

@@ -100,6 +100,8 @@ func (t *txn) apply(c Command) *apierror.Error {
 		return t.recovered(c.Recovered)
 	case c.Silence != nil:
 		return t.silence(c.Silence)
+	case c.ReportLoss != nil:
+		return c.ReportLoss.apply(t)
 	case c.Backlog != nil:
 		return t.backlog(c.Backlog)
 	case c.Late != nil:

@@ -83,6 +83,8 @@ type Job struct {
 	// not yet.
 	Submitted time.Time `json:"submitted,omitzero"`
 	Ended     time.Time `json:"ended,omitzero"`
+
+	FilesAtRisk string `json:"files_at_risk,omitempty"` // why its files cannot be rolled back to Epoch
 }
 
 // JobDetail is `lam job J`.

@@ -20,6 +20,8 @@ type Protection struct {
 	Epoch   job.Epoch `json:"epoch,omitempty"`   // newest committed, 0 = none
 	Ended   bool      `json:"ended,omitempty"`   // the job has ended, and needs no protection
 
+	JournalLoss job.JournalLoss `json:"journal_loss,omitzero"` // the newest; it may affect only epochs before Epoch
+
 	Silent string `json:"silent,omitempty"` // which of its ranks do not reach each other, "" when all do
 
 	// SharedNodes names the nodes on which ranks take processors from each other, as there was no
@@ -83,6 +85,14 @@ func (p Protection) UnfitNodes() string {
 	return strings.Join(names, ",")
 }
 
+// LossMark changes when JournalLoss does.
+func (p Protection) LossMark() string {
+	if p.JournalLoss.Reason == "" {
+		return ""
+	}
+	return fmt.Sprintf("%d,%t", p.JournalLoss.Epoch, p.JournalLoss.Recurs)
+}
+
 // ProtectionRound is how long lamd waits for news before it answers with what is
 // known; a client waits twice as long for the answer.
 const ProtectionRound = 10 * time.Second
@@ -98,6 +108,7 @@ func (c *Client) Protection(ctx context.Context, id job.ID, known Protection) (P
 	q := url.Values{"known": {known.Exposed}, "unfit": {known.UnfitNodes()}, "silent": {known.Silent}, "shared": {known.SharedNodes}, "outside": {known.OutsideHosts()}, "every": {known.Pace.Every.String()}, "stay": {known.StayMark()}, "stranded": {known.Stranded}, "yields": {known.YieldsTo.String()}}
 	q.Set("reported", strconv.FormatUint(known.Reported, 10))
 	q.Set("warnings", strconv.Itoa(len(known.Warnings)))
+	q.Set("loss", known.LossMark())
 	var p Protection
 	err := c.call(ctx, request{method: http.MethodGet, path: jobPath(id, "/protection?"+q.Encode()), again: true}, &p)
 	return p, err

@@ -24,8 +24,12 @@ import (
 // Version is the protocol version, which a supervisor states in its Status. It rises with every change to what
 // lamd and supervisors send each other; TestPodProtocol in internal/check/compat checks that. Paths keep their "/v1".
 //
-// Releases up to 2683f688 all state 1, although they differ. Version 2 is what 2683f688 speaks.
-const Version = 2
+// Releases up to 2683f688 all state 1, although they differ. Version 2 is what 2683f688 speaks. Version 3 adds
+// Event.Loss.
+const Version = 3
+
+// OldestVersion is the oldest protocol whose supervisors this lamd can drive.
+const OldestVersion = 2
 
 // SpecVersion is the format version of a stored PodSpec, and of the other files in a pod's directory. It rises with
 // the protocol, so that an older lamd refuses to start, and does not end a pod that it cannot drive.
@@ -275,6 +279,7 @@ type Event struct {
 	Silence     *Silence        `json:"silence,omitempty"` // kind silent: replaces the previous report
 	Overrun     *job.Overrun    `json:"overrun,omitempty"` // kind overrun
 	Notes       *[]job.Note     `json:"notes,omitempty"`   // kind exit: findings for the verdict; a pointer keeps Event comparable
+	Loss        job.JournalLoss `json:"loss,omitzero"`     // kind journal-loss
 }
 
 // Silence says which other pods a pod cannot reach on the job's network.

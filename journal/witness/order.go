@@ -24,6 +24,8 @@ const (
 
 	Progress Op = "progress" // of the orders under way
 
+	Loss Op = "loss" // at any time
+
 	Overtaken Op = "overtaken" // once the processes are stopped
 	Confess   Op = "confess"   // as Node, with Playing; it flushes first
 	Overruns  Op = "overruns"
@@ -105,6 +107,8 @@ type Answer struct {
 	Overtaken bool          `json:"overtaken,omitempty"`
 	Overruns  []job.Overrun `json:"overruns,omitempty"`
 	Opened    []string      `json:"opened,omitempty"`
+
+	Loss job.JournalLoss `json:"loss,omitzero"`
 
 	Progress uint64 `json:"progress,omitempty"` // of that op: progress.Count
 	Awaited  string `json:"awaited,omitempty"`  // likewise

@@ -268,6 +268,8 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		}
 		defer w.looking.Unlock()
 		a.Overruns, err = w.files.Overruns()
+	case Loss:
+		a.Loss = w.files.Loss()
 	case Watch:
 		w.watched.set(o.Watched)
 	case Opened:

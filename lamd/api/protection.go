@@ -15,7 +15,7 @@ import (
 
 // protection answers once the job's protection differs from what the caller knows, or after
 // control.ProtectionRound. A client of an older version does not send unfit, silent, shared,
-// outside, every, stay, stranded, warnings or yields, so changes of these fields do not count for it.
+// outside, every, stay, stranded, warnings, loss or yields, so changes of these fields do not count for it.
 func (a *API) protection(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	over := time.After(control.ProtectionRound)
@@ -28,12 +28,12 @@ func (a *API) protection(r *http.Request) (any, error) {
 		if j.Pace != nil {
 			p.Pace = *j.Pace
 		}
-		p.SharedNodes, p.Warnings = job.NodeList(st.SharedNodes(j)), j.Warnings
+		p.SharedNodes, p.Warnings, p.JournalLoss = job.NodeList(st.SharedNodes(j)), j.Warnings, j.JournalLoss
 		if after, err := strconv.ParseUint(q.Get("reported"), 10, 64); err == nil { // else the client wants none
 			p.Reports, p.Reported = recoveryReports(st.Events, j.Label(), after)
 		}
 		news := p.Exposed != q.Get("known") || len(p.Reports) > 0
-		for name, now := range map[string]string{"unfit": p.UnfitNodes(), "silent": p.Silent, "shared": p.SharedNodes, "outside": p.OutsideHosts(), "every": p.Pace.Every.String(), "stay": p.StayMark(), "stranded": p.Stranded, "yields": p.YieldsTo.String(), "warnings": strconv.Itoa(len(p.Warnings))} {
+		for name, now := range map[string]string{"unfit": p.UnfitNodes(), "silent": p.Silent, "shared": p.SharedNodes, "outside": p.OutsideHosts(), "every": p.Pace.Every.String(), "stay": p.StayMark(), "stranded": p.Stranded, "yields": p.YieldsTo.String(), "warnings": strconv.Itoa(len(p.Warnings)), "loss": p.LossMark()} {
 			news = news || q.Has(name) && now != q.Get(name)
 		}
 		if news || p.Ended || late {

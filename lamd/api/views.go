@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -59,7 +60,7 @@ func jobView(st *scheduler.State, j *scheduler.Job) control.Job {
 	v := control.Job{
 		Job: j.ID, Name: j.Spec.Name, State: j.Shown(), Ranks: j.Spec.Processes(), Nodes: []job.NodeID{},
 		Recoveries: j.Recoveries, Restarts: j.Restarts, Placement: j.Placement(), ExitCode: j.ExitCode, Protected: st.Protected(j),
-		Exposed: j.Exposed(), Blocked: j.Blocked(), Moves: j.Moves, Moving: j.State == job.Recovering && j.Recovery != nil && j.Recovery.Live != 0,
+		Exposed: j.Exposed(), FilesAtRisk: j.FilesAtRisk(), Blocked: j.Blocked(), Moves: j.Moves, Moving: j.State == job.Recovering && j.Recovery != nil && j.Recovery.Live != 0,
 	}
 	if e := j.Newest(); e != nil {
 		v.Epoch = e.Epoch
@@ -95,7 +96,7 @@ func detailView(st *scheduler.State, j *scheduler.Job) control.JobDetail {
 		d.Reason = d.Blocked
 	}
 	if d.Reason == "" {
-		d.Reason = j.Unprotected
+		d.Reason = cmp.Or(j.Unprotected, d.FilesAtRisk)
 	}
 	if d.Reason == "" {
 		d.Reason = alone(j)

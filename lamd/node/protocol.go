@@ -29,7 +29,7 @@ func (p *localPod) checkProtocol(ctx context.Context, st podapi.Status) error {
 			return err
 		}
 	}
-	if version != podapi.Version {
+	if version < podapi.OldestVersion || version > podapi.Version {
 		return fmt.Errorf("%w (version %d, this lamd has %d)", errProtocol, version, podapi.Version)
 	}
 	return nil

@@ -253,6 +253,10 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	g.Go(func() error { return s.watchInput(ctx) })
 	g.Go(func() error { return s.watchDir(ctx) })
 	g.Go(func() error { return s.files.Watch(ctx) })
+	g.Go(func() error {
+		s.files.WatchLosses(ctx, func(l job.JournalLoss) { s.events.Add(podapi.Event{Kind: record.JournalLoss, Loss: l}) })
+		return nil
+	})
 	g.Go(func() error { return s.link.Run(ctx) })
 	g.Go(func() error {
 		s.tellNoWayOut(ctx)

@@ -54,6 +54,7 @@ type checkpoint struct {
 type schedule struct {
 	at    time.Duration // next checkpoint; 0 = none
 	delay time.Duration // after the last failure
+	loss  lossPace
 }
 
 func (s *schedule) next(d *deadline) {
@@ -74,6 +75,7 @@ func (c *conductor) planCheckpoint(from time.Duration) {
 	if c.unproven() {
 		c.schedule.at = c.l.now + c.l.cfg.CkptRetry
 	}
+	c.schedule.at = c.schedule.loss.advance(c.j, c.l.now, c.schedule.at)
 }
 
 // planAfter plans the checkpoint that follows one begun at the given time, which may have taken longer than
@@ -316,6 +318,7 @@ func (c *conductor) committedCheckpoint(r *checkpoint) {
 			delete(c.freezeAt, e)
 		}
 	}
+	c.schedule.loss.noteCheckpoint(r.begun, c.l.now)
 	c.planAfter(r.begun)
 	c.publish(c.j.Find(r.epoch), true)
 	c.warm(c.j.Find(r.epoch))

@@ -32,6 +32,10 @@ func (c *conductor) report(ev PodReport) {
 	if ev.Event.Kind == "warning" && usertext.IsNews(c.j.Warnings, ev.Event.Text) { // no recovery voids it: a pod says it once
 		c.l.propose(&scope{}, scheduler.Command{Warn: &scheduler.Warn{Job: c.id, Node: ev.Node, Text: ev.Event.Text}}, func(Done) {})
 	}
+	if ev.Event.Kind == "journal-loss" && ev.Event.Loss.Supersedes(c.j.JournalLoss) { // likewise: the journal stays incomplete
+		cmd := scheduler.ReportLoss{Job: c.id, Loss: ev.Event.Loss}
+		c.l.propose(&scope{}, scheduler.Command{ReportLoss: &cmd}, func(Done) { c.schedule.followLoss(c.j, c.l.now) })
+	}
 	if ev.Event.Incarnation != c.j.Incarnation || c.mode == ending {
 		return
 	}

@@ -130,7 +130,7 @@ func layers() []struct {
 		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},
 		{"internal/doctor", []string{"job", "internal/engine/sandbox", "internal/pid1", "internal/proc", "internal/stream", "internal/cpus", "internal/host/companion", "internal/kernel", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/paths", "internal/host/version", "lamd/nodelink"}, "tries what a machine can do"},
 		{"lamd", slices.Concat(siblings(), []string{
-			"internal/scratchdir", "internal/state/scratch", "internal/state/bulk", "internal/state/helper", "internal/unmapped",
+			"internal/scratchdir", "internal/state/scratch", "internal/state/bulk", "internal/state/helper", "internal/unmapped", "internal/aside",
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/doctor", "internal/engine",
 			"internal/hostfile", "internal/kernel", "internal/host/companion", "internal/host/limits", "internal/host/logfile",
 			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",

@@ -185,14 +185,3 @@ func Begun(files journal.Config) bool {
 	next, err := j.Next()
 	return errors.Join(err, j.Close()) != nil || next > 1
 }
-
-// CheckRoom refuses a rollback to epoch e for which there is no room. It changes nothing.
-//
-// Expected errors: *aside.RoomError. The rollback reports a journal that cannot be read.
-func CheckRoom(ctx context.Context, files journal.Config, e job.Epoch) (refusal error) {
-	if d, err := Find(files, ""); err == nil && d.journal != nil {
-		refusal = d.journal.CheckRoom(ctx, e)
-		_ = d.Close() // nothing was written
-	}
-	return refusal
-}

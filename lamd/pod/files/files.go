@@ -223,3 +223,10 @@ func (f *Files) Undone(path string) bool { return f.driver.Undone(path) }
 
 // Guard protects the files that the engine rolls back itself.
 func (f *Files) Guard() process.Guard { return f.driver.Guard() }
+
+// WatchLosses reports the losses of the journal, at most until ctx ends. It may run beside the other methods.
+func (f *Files) WatchLosses(ctx context.Context, report func(job.JournalLoss)) {
+	if f.cfg.Spec.Undoes() {
+		undo.WatchLosses(ctx, f.cfg.Witness, report)
+	}
+}

@@ -34,6 +34,7 @@ const (
 	Torn        = "torn"         // promoted connections were left half-way; the ranks stay frozen until a recovery
 	Connected   = "connected"    // MPI processes have new connections, which a checkpoint could promote
 	Overrun     = "overrun"      // ranks that were replaced have run on, and may have changed files
+	JournalLoss = "journal-loss" // the journal of the job's files has lost something
 	TakesPart   = "takes-part"   // programs want to be asked before a checkpoint
 	Waits       = "waits"        // a checkpoint waits for such a program
 	Objects     = "objects"      // such a program did not handle a checkpoint or a recovery properly

@@ -55,10 +55,10 @@ func Carry(ctx context.Context, cfg Config) (unix.WaitStatus, error) {
 
 func (c *carrier) carry(ctx context.Context) (unix.WaitStatus, error) {
 	told, err := c.interruptible(ctx, c.ready)
-	if c.step == nil {
+	if err = c.refuseOnFullDisk(ctx, c.step, err); c.step == nil {
 		return c.unready(ctx, told, err)
 	}
-	if err = c.refuseOnFullDisk(ctx, err); err != nil && c.guard == nil { // a guard restores its files first
+	if err != nil && c.guard == nil { // a guard restores its files first
 		if failed := c.restoreOutput(ctx); failed != nil {
 			err = errors.Join(err, failed)
 		}

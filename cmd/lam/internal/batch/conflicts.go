@@ -1,15 +1,12 @@
 package batch
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
@@ -65,22 +62,3 @@ func (c *carrier) notRestarted(e job.Epoch, err error) error {
 	}
 	return fmt.Errorf("restart from checkpoint %d in %s%s: %w", e, c.step.Dir, hint, err)
 }
-
-// refuseOnFullDisk turns a full disk that has kept a program from running again into a refusal, which says how much
-// room the restart needs. It returns other errors as they are.
-func (c *carrier) refuseOnFullDisk(ctx context.Context, err error) error {
-	r := &c.step.Record
-	if !host.IsFull(err) || len(r.Runs) == 0 {
-		return err
-	}
-	if !aside.LacksRoom(err) { // the rollback of the files has not begun
-		var from job.Epoch
-		if epochs, _ := c.step.Newest(); len(epochs) > 0 {
-			from = epochs[0]
-		}
-		err = errors.Join(err, cmp.Or[error](undo.CheckRoom(ctx, r.Files, from), errFullDisk))
-	}
-	return ledger.Refusal{Err: fmt.Errorf("not restarted%s: %w", c.resumeHint(), err)}
-}
-
-var errFullDisk = errors.New("make room on that disk, and restart the job")

@@ -42,9 +42,10 @@ type ended struct {
 func (c *carrier) drive(ctx context.Context, early os.Signal) (status unix.WaitStatus, err error) {
 	d := &driver{carrier: c, exits: make(chan ended, 1)}
 	d.state = machine.New(d.policy())
-	d.saver.carrier, d.saver.oomKills = c, host.OOMKills()
+	d.saver.carrier, d.saver.oomKills, d.saver.newest = c, host.OOMKills(), c.run().From
 	d.follower = follower{needed: c.rules.StopsGroup, say: c.Say}
 	waiting, forget := context.WithCancel(ctx)
+	d.saver.watchLosses(waiting)
 	go func() {
 		status, err := c.program.Wait(waiting)
 		d.exits <- ended{status, err}
@@ -90,7 +91,7 @@ func (d *driver) policy() machine.Policy {
 
 func (d *driver) now() time.Duration { return time.Since(d.start) }
 
-// await returns the next event that is no reply.
+// await returns the next event that is no reply, or nil.
 func (d *driver) await() machine.Event {
 	timer := time.NewTimer(d.state.Wait(d.now()))
 	defer timer.Stop()
@@ -105,6 +106,8 @@ func (d *driver) await() machine.Event {
 		return machine.StepBegan{}
 	case <-d.program.Asks():
 		return machine.Requested{}
+	case loss := <-d.saver.pendingLosses():
+		return d.saver.judgeLoss(loss)
 	case r := <-d.saver.done:
 		if d.saver.done = nil; errors.As(r.err, &PreflightError{}) && len(d.exits) == 0 {
 			d.failure = r.err

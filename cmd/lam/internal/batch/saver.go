@@ -22,9 +22,11 @@ type saver struct {
 	*carrier
 	done      chan saved // nil while none is under way
 	cancel    context.CancelFunc
-	suspended atomic.Bool // as machine.State.Suspended
+	suspended atomic.Bool            // as machine.State.Suspended
+	losses    <-chan job.JournalLoss // nil without a journal
 
 	count    int       // that succeeded
+	newest   job.Epoch // that the next run would resume from
 	final    job.Epoch // the one that has ended the program; 0 for none
 	oomKills int       // host.OOMKills at the newest one
 	failure  string    // why the latest one failed, without numbers: they change
@@ -135,7 +137,7 @@ func (s *saver) record(r saved) machine.Checkpointed {
 	}
 	rec, cost := &s.step.Record, r.Stall
 	s.count, s.oomKills, s.failure, rec.NotCheckpointed = s.count+1, r.oomKills, "", ""
-	if r.Rebuilt {
+	if s.newest = r.Epoch; r.Rebuilt {
 		s.tell("--preflight: checkpoint %d was taken and rebuilt", r.Epoch)
 	}
 	for _, n := range r.Notes {

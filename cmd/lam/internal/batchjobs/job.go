@@ -59,12 +59,13 @@ type Job struct {
 	entries  []entry
 	ledger   ledger.Contents
 	journals []journal.Config
-	unread   error          // why the ledger cannot be read
-	unasked  error          // why Slurm cannot be asked
-	over     bool           // known to have ended for good
-	runs     bool           // a program holds its lock
-	stored   *ledger.Stored // a program that can be resumed
-	failing  string         // why checkpoints fail
+	unread   error           // why the ledger cannot be read
+	unasked  error           // why Slurm cannot be asked
+	over     bool            // known to have ended for good
+	runs     bool            // a program holds its lock
+	stored   *ledger.Stored  // a program that can be resumed
+	loss     job.JournalLoss // that affects its checkpoint
+	failing  string          // why checkpoints fail
 }
 
 // Checkpoint is the last checkpoint of a job.
@@ -187,6 +188,7 @@ func (j *Job) readStep(s *ledger.Stored) {
 	if s.Epoch == 0 {
 		return
 	}
+	j.loss = cmp.Or(j.loss, journal.ReadLoss(r.Files, s.Epoch))
 	m := r.Marks[s.Epoch]
 	if st, err := os.Stat(filepath.Join(s.Dir, ledger.RecordName)); err == nil && m.Time.IsZero() { // of a release
 		m.Time = st.ModTime()
@@ -263,6 +265,8 @@ func (j *Job) protection() (verdict, why string) {
 		return "AT_RISK", "the latest checkpoint failed: " + j.failing
 	case j.failing != "":
 		return "NO", "checkpoints fail: " + j.failing
+	case j.loss.Reason != "":
+		return "AT_RISK", j.loss.Risk()
 	case j.stored != nil:
 		return "YES", "it can continue from its last checkpoint"
 	case j.State == Queued:

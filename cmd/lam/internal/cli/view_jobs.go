@@ -30,10 +30,10 @@ Columns:
   STATE      STARTING, RUNNING, CHECKPOINTING, RECOVERING, SUSPENDED, DONE or FAILED;
              STOPPED (in JSON FAILED, with exit code 75) if "lam restart" can resume it
   EPOCH      number of the newest committed checkpoint
-  PROTECTED  YES, NO, or AT_RISK: images have too few copies, or ranks cannot reach
-             each other
+  PROTECTED  YES, NO, or AT_RISK: images have too few copies, ranks cannot reach
+             each other, or the journal cannot roll all files back
   RECOV      number of recoveries; only JSON counts restarts and requeues, too
-  OBSTACLE   why checkpoints fail, or the job is blocked`
+  OBSTACLE   why checkpoints fail, the job is blocked, or its files are at risk`
 
 // batchEvery is how often a watched listing asks Slurm again.
 const batchEvery = 15 * time.Second
@@ -114,7 +114,7 @@ func (a *App) showJobs(jobs []control.Job) error {
 	if a.Format == formatWide {
 		header = append(header, "PLACEMENT")
 	}
-	exposed := slices.ContainsFunc(jobs, func(j control.Job) bool { return j.Exposed != "" || j.Blocked != "" })
+	exposed := slices.ContainsFunc(jobs, func(j control.Job) bool { return j.Exposed != "" || j.Blocked != "" || j.FilesAtRisk != "" })
 	if exposed {
 		header = append(header, "OBSTACLE")
 	}
@@ -128,7 +128,7 @@ func (a *App) showJobs(jobs []control.Job) error {
 			row = append(row, placementText(j.Placement))
 		}
 		if exposed {
-			row = append(row, cmp.Or(j.Blocked, j.Exposed))
+			row = append(row, cmp.Or(j.Blocked, j.Exposed, j.FilesAtRisk))
 		}
 		rows = append(rows, row)
 	}

@@ -292,6 +292,23 @@ func (r *nodesProgram) Signal(s unix.Signal) error {
 // Asks implements batch.Program. The cluster handles the requests of its ranks itself.
 func (r *nodesProgram) Asks() <-chan struct{} { return nil }
 
+// WatchLosses implements batch.LossWatcher. The cluster's own next checkpoint does not protect the job's next run.
+func (r *nodesProgram) WatchLosses(ctx context.Context, report func(job.JournalLoss)) {
+	var known control.Protection
+	for !known.Ended && wait.Sleep(ctx, postponeBy) {
+		w := r.begun.Load()
+		if w == nil {
+			continue
+		}
+		if now, err := r.client.Protection(ctx, w.ID, known); err == nil { // mute deals with a silent cluster
+			if now.JournalLoss != known.JournalLoss {
+				report(now.JournalLoss)
+			}
+			known = now
+		}
+	}
+}
+
 // Catches implements batch.Program. Only mpirun signals ranks.
 func (r *nodesProgram) Catches(unix.Signal) (bool, error) { return false, nil }
 

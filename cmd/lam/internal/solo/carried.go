@@ -249,6 +249,11 @@ func (c *carried) ChangedReads(ctx context.Context) []job.Note {
 	return undo.ChangedReads(ctx, c.files.Witness, c.changed)
 }
 
+// WatchLosses implements batch.LossWatcher.
+func (c *carried) WatchLosses(ctx context.Context, report func(job.JournalLoss)) {
+	undo.WatchLosses(ctx, c.files.Witness, report)
+}
+
 // Signal implements batch.Program. Signals that a terminal sends go to the program's whole foreground
 // process group.
 func (c *carried) Signal(s unix.Signal) error {
@@ -340,7 +345,7 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 // beginFiles starts the journal of epoch e while the program is frozen, and lists what a restart from the
 // epoch will not restore.
 func (c *carried) beginFiles(ctx context.Context, e job.Epoch, writers []witness.Writer) ([]string, error) {
-	stay, err := c.files.Begin(ctx, e, 0, writers)
+	stay, err := c.files.Begin(ctx, e, c.newest, writers)
 	for _, path := range stay.Outside {
 		if !job.Within(path, []string{c.temp}) {
 			stay.Notes = append(stay.Notes, fmt.Sprintf("files in %s may not be rolled back if a run is killed, as no journal can be kept there", filepath.Dir(path)))

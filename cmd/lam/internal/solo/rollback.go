@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/wishes"
 )
@@ -79,7 +80,7 @@ func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra
 		return nil, err
 	}
 	if way.Plays() { // a refusal in the middle of the rollback would end the program
-		if err := undo.CheckRoom(ctx, way.Files, state.Epoch); err != nil {
+		if err := journal.CheckRoom(ctx, way.Files, state.Epoch); err != nil {
 			return nil, err
 		}
 	}

@@ -33,6 +33,8 @@ type checkpoints struct {
 	fails   int           // in a row
 
 	requested bool // by the program
+	lost      bool // the journal of the newest one is incomplete
+	afterLoss bool // the newest one has followed such a loss
 	urgent    bool // the last one is to begin at once
 	slow      bool // the user was told that they outlast the grace time
 }
@@ -108,6 +110,7 @@ func (s *State) next() (wait time.Duration, last bool) {
 	p := pace{
 		interval: s.policy.Interval, before: s.policy.Margin, left: s.left(), since: s.now - c.began, took: c.took,
 		asked: c.requested, fails: c.fails, latency: s.queue.latency, preflight: s.policy.Preflight && c.count == 0, extra: s.extraTime(),
+		lost: c.lost, lostAgain: c.lost && c.afterLoss,
 	}
 	if c.urgent {
 		return p.again(), true
@@ -170,6 +173,7 @@ func (s *State) record(e Checkpointed) {
 	if c.count++; k != betweenSteps {
 		c.fails, c.took = 0, e.Took
 	}
+	c.lost, c.afterLoss = false, c.lost
 	s.backlog.saved(e)
 	if g := s.queue.Grace; k != final && g > 0 && c.took > g && !c.slow {
 		c.slow = true

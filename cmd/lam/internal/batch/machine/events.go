@@ -18,6 +18,8 @@ type (
 	Tick struct{}
 	// Requested says that the program wants a checkpoint.
 	Requested struct{}
+	// JournalLost says that the files can no longer be rolled back completely to the newest checkpoint.
+	JournalLost struct{}
 	// StepBegan says that a script has called srun.
 	StepBegan struct{}
 
@@ -97,6 +99,7 @@ const (
 func (Started) event()      {}
 func (Tick) event()         {}
 func (Requested) event()    {}
+func (JournalLost) event()  {}
 func (StepBegan) event()    {}
 func (Signal) event()       {}
 func (Checkpointed) event() {}

@@ -19,6 +19,8 @@ type pace struct {
 	fails    int           // how many failed since the last one
 
 	preflight bool // the first one is wanted early
+	lost      bool // the journal of the last one is incomplete
+	lostAgain bool // so was that of the one before, as on a disk that stays full
 }
 
 const (
@@ -59,8 +61,10 @@ func (p pace) next() (wait time.Duration, last bool) {
 	if p.took == 0 {
 		interval = min(interval, FirstAfter, max(Reserve, p.left/4))
 	}
-	if p.asked {
+	if p.asked || p.lost && !p.lostAgain {
 		interval = 0
+	} else if p.lost {
+		interval = most * p.took
 	}
 	wait = max(0, interval-p.since, time.Duration(p.fails)*FirstAfter-p.since)
 	if p.preflight {

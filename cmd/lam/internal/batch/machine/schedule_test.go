@@ -29,6 +29,8 @@ func TestNext(t *testing.T) {
 		{"asked for", pace{interval: 10 * m, before: 20 * s, left: m}, 15 * s, false},
 		{"the program asks, the last one is next", pace{interval: h, left: h, since: 5 * m, took: s, asked: true}, 0, false},
 		{"the program asks just before the last one", pace{interval: h, left: 13 * s, since: 5 * m, took: s, asked: true}, s, true},
+		{"a loss in the journal", pace{interval: h, left: 2 * h, since: s, took: s, lost: true}, 0, false},
+		{"repeated losses", pace{interval: h, left: 2 * h, since: s, took: s, lost: true, lostAgain: true}, 19 * s, false},
 		{"one failed", pace{interval: 10 * m, left: h, since: 10 * m, took: s, fails: 12}, 2 * m, false},
 		{"one failed, another one would be too late", pace{interval: 10 * m, left: m, since: 10 * m, took: s, fails: 12}, 48 * s, true},
 		{"the last one failed", pace{interval: 10 * m, left: 5 * s, since: s, took: s, fails: 1}, s, true},

@@ -87,6 +87,8 @@ func Step(s State, now time.Duration, e Event) (State, []Action) {
 		s.onTick()
 	case Requested:
 		s.checkpoints.requested = true
+	case JournalLost:
+		s.checkpoints.lost = true
 	case StepBegan:
 		s.onStepBegan()
 	case Signal:
