@@ -140,7 +140,7 @@ func (x estimator) addContents(d *demand, f located, writer aside.Writer) {
 				discarded = min(size, saved+cut)
 			}
 		}
-		if writer != aside.Job {
+		if writer != aside.Job && !l.e.v.asideStore().Exceeds(min(discarded, takes)) {
 			d.setAside(min(discarded, takes), min(cut, takes))
 		}
 		grown := max(0, min(was.size-size, saved))

@@ -140,7 +140,8 @@ func TestNotesOutliveTheirEpoch(t *testing.T) {
 	r.create("log", "first")
 	r.begin(1)
 	r.begin(2)
-	r.add("log", "second")
+	r.add("log", noise(2<<20))
+	r.limit(r.j, 3<<20, 0) // no room is asked for a copy beyond the limit
 	first := r.back(1, "a")
 	if second := r.another().back(1, "b"); len(first) != 1 || !slices.Equal(first, second) {
 		t.Errorf("first %q, then %q", first, second)
@@ -165,7 +166,9 @@ func TestNoRoomForFileOutside(t *testing.T) {
 		t.Fatal(err)
 	}
 	q.bytes = 0
-	h.rollsBackTo("with room", job.ConflictRefuse, "", 0)
+	if notes, err := h.j.RollBack(t.Context(), 1, "with room", job.ConflictRefuse); err != nil || len(notes) > 0 {
+		t.Fatal(notes, err)
+	}
 	for name := range sizes {
 		if text, err := os.ReadFile(name); string(text) != "old" {
 			t.Errorf("%s has %d bytes: %v", name, len(text), err)

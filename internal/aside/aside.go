@@ -91,6 +91,9 @@ var ErrUnkept = errors.New("somebody else may have written to it, and it could n
 // ErrLimit says that a copy does not fit into the budget.
 var ErrLimit = errors.New("over the limit for data that is set aside (--files-aside-limit)")
 
+// Exceeds reports whether a copy is larger than the whole budget, so that room on the disk would not help.
+func (s *Store) Exceeds(bytes int64) bool { return s.Limit > 0 && bytes > s.Limit }
+
 // reserve takes bytes from the budget. It makes room only by dropping what is in its file again.
 func (s *Store) reserve(bytes int64) error {
 	limit, cost := s.Limit, max(bytes, leastCost)

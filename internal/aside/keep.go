@@ -29,7 +29,7 @@ func (s *Store) keep(c Change) (_ *Item, err error) {
 	}
 	defer func() { err = ExplainFull(err, filepath.Dir(s.Dir), m.Bytes) }()
 	if c.Writer != Overruled {
-		if s.Room != nil && (!c.Removes || !sameDevice(c.File, filepath.Dir(s.Dir))) { // a link takes no room
+		if s.Room != nil && !s.Exceeds(m.Bytes) && (!c.Removes || !sameDevice(c.File, filepath.Dir(s.Dir))) { // a link takes no room
 			if err := s.Room(max(0, m.Bytes-c.Frees)); err != nil {
 				return nil, err
 			}
