@@ -109,7 +109,10 @@ func (c *conductor) failFiles(p job.PodIndex, what string, fail *apierror.Error)
 		c.lose(p, c.rec.r.IsLost(p), what, fail)
 		return
 	}
-	c.rec.refused = true
+	if c.rec.refused = true; c.j.Newest() == nil {
+		c.finish(scheduler.End{Code: fail.Exit, Reason: "not started again after a loss before its first checkpoint (check the files that it has left before you run it again): " + fail.Text})
+		return
+	}
 	c.finish(scheduler.End{Code: fail.Exit, Keep: true, Reason: fmt.Sprintf(
 		"not restarted%s: %s: %s", advice(fail, "choose --keep-changed or --set-aside-changed, or start afresh"), c.podText(p), fail.Text)})
 }
