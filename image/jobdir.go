@@ -135,6 +135,7 @@ func (d *JobDir) Create(id Identity, o Options) (*Writer, error) {
 	if id.Job != d.id || id.Epoch == 0 || id.Pod < 0 {
 		return nil, fmt.Errorf("image of job %d epoch %d pod %d: %w", id.Job, id.Epoch, id.Pod, os.ErrInvalid)
 	}
+	remake(d.dir, 0o700)
 	used, err := d.used()
 	if err != nil {
 		return nil, err

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/job"
 )
 
@@ -38,6 +40,7 @@ func (s *Store) Close() error { return s.jobs.Close() }
 //
 // Expected errors: fs.ErrNotExist, those of the file system.
 func (s *Store) Job(id job.ID) (*JobDir, error) {
+	remake(s.jobs, 0o711)
 	d, err := openDirBeneath(s.jobs, id.String())
 	if err != nil {
 		return nil, fmt.Errorf("images of job %d: %w", id, err)
@@ -50,6 +53,7 @@ func (s *Store) Job(id job.ID) (*JobDir, error) {
 //
 // Expected errors: those of the file system.
 func (s *Store) CreateJob(id job.ID, uid, gid int) (*JobDir, error) {
+	remake(s.jobs, 0o711)
 	d, err := mkdirBeneath(s.jobs, id.String(), nil)
 	if err != nil {
 		return nil, fmt.Errorf("images of job %d: %w", id, err)
@@ -90,4 +94,21 @@ func (s *Store) RemoveJob(id job.ID) error {
 		return fmt.Errorf("remove images of job %d: %w", id, err)
 	}
 	return nil
+}
+
+// remake makes a directory again that was removed while it was open, and has dir refer to the new one. The
+// descriptor keeps its number, so other goroutines may be using it. After a failure, the next use of dir fails.
+func remake(dir *os.File, mode os.FileMode) {
+	var st unix.Stat_t
+	err := unix.Fstat(int(dir.Fd()), &st)
+	removed := err == nil && st.Nlink == 0 || errors.Is(err, unix.ESTALE) || errors.Is(err, unix.ENOENT)
+	if !removed || !filepath.IsAbs(dir.Name()) || os.MkdirAll(dir.Name(), mode) != nil {
+		return
+	}
+	if again, err := os.OpenFile(dir.Name(), os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0); err == nil {
+		if _, err := belongsTo(again, ".", os.Geteuid()); err == nil {
+			_ = unix.Dup3(int(again.Fd()), int(dir.Fd()), unix.O_CLOEXEC)
+		}
+		again.Close()
+	}
 }

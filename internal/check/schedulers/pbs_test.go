@@ -42,17 +42,21 @@ func (s *story) wantChain(jobs []map[string]any, handovers int) {
 	}
 }
 
+func newPBS(t *testing.T) *host {
+	h := newHost(t, "")
+	h.env = append(h.env, "PBS_HOME="+h.dir+"/pbs")
+	for _, name := range []string{"pbs_server", "qsub", "qstat", "qselect", "qdel"} {
+		must(t, os.Symlink("../testdata/pbs.py", h.dir+"/bin/"+name))
+	}
+	h.asUser(t, h.dir, "mkdir pbs; setsid -f pbs_server >pbs/log 2>&1")
+	return h
+}
+
 // TestPBSStandIn does not run PBS, but testdata/pbs.py.
 func TestPBSStandIn(t *testing.T) {
 	tier.Site(t)
 	t.Parallel()
-	h := newHost(t, "")
-	h.env = append(h.env, "PBS_HOME="+h.dir+"/pbs")
-	for _, name := range []string{"pbs_server", "qsub", "qstat", "qdel"} {
-		must(t, os.Symlink("../testdata/pbs.py", h.dir+"/bin/"+name))
-	}
-	h.asUser(t, h.dir, "mkdir pbs; setsid -f pbs_server >pbs/log 2>&1")
-	h.tell(t, map[string]func(*story){
+	newPBS(t).tell(t, map[string]func(*story){
 		"first-line": func(s *story) {
 			s.script(pbsHead, `eval "$(lam protect `+shortRuns+`)"`, `cd "$PBS_O_WORKDIR"`, "BODY")
 			s.sh("qsub -A 'my account' -l licence=2 job.sh; echo edited >job.sh")

@@ -20,16 +20,22 @@ job='echo "first $RUN"; echo own >state; : >$G.waits; until [ -e $G ]; do sleep 
 run() { lam batch --files-exempt 'gate*' "$@" bash -c "$job"; }
 await() { until eval "$1"; do sleep 0.05; done; }
 crash() { echo "$1; : >$G.done; sleep 60" >$G; eval "lam batch --files-exempt 'gate*' bash -c \"\$job\" $2 &"; await '[ -e $G.done ]'; sleep 1; kill -9 $!; wait; sleep 1; echo "$1" >$G; }
+tidied() { RUN=1 lam batch --lam-interval 1s --files-exempt 'gate*' bash -c "$job" & await '[ -e $G.waits ] && ls .lam/*/*/*/COMMITTED >&2'; rm -rf .lam; kill $!; wait; }
 store() { RUN=1 $1 lam batch --files-exempt 'gate*' bash -c "$job" & await '[ -e $G.waits ]'; kill $!; wait; }
 `
 	for name, c := range map[string][2]string{
-		"detached first":  {`store setsid >out; : >$G; run >out; cat out`, "first 1\nsecond\n"},
-		"into a pipe":     {`store setsid >out; : >$G; run | cat`, "first 1\nsecond\n"},
-		"refused":         {`store >out; echo mine >state; run >out; echo $?; cat out`, "65\nfirst 1\n"},
-		"after a kill":    {`store >out; echo 'sh -c "kill -9 \$\$" || exit' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "137\nfirst 1\nsecond\n"},
-		"after a failure": {`store >out; echo 'exit 3' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "3\nfirst 3\nsecond\n"},
-		"at its limit":    {`RUN=1 run --lam-max-time 2s >out; echo $?; : >$G; run --lam-max-time 1m >out; cat out`, "75\nfirst 1\nsecond\n"},
-		"looks around":    {`lam batch find . -mindepth 2; echo $?`, "0\n"},
+		"detached first":        {`store setsid >out; : >$G; run >out; cat out`, "first 1\nsecond\n"},
+		"into a pipe":           {`store setsid >out; : >$G; run | cat`, "first 1\nsecond\n"},
+		"refused":               {`store >out; echo mine >state; run >out; echo $?; cat out`, "65\nfirst 1\n"},
+		"after a kill":          {`store >out; echo 'sh -c "kill -9 \$\$" || exit' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "137\nfirst 1\nsecond\n"},
+		"after a failure":       {`store >out; echo 'exit 3' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "3\nfirst 3\nsecond\n"},
+		"at its limit":          {`RUN=1 run --lam-max-time 2s >out; echo $?; : >$G; run --lam-max-time 1m >out; cat out`, "75\nfirst 1\nsecond\n"},
+		"removed while stored":  {`store >out; rm -r .lam; : >$G; run; echo $?; run; echo $?; RUN=2 run --start-afresh; RUN=3 run`, "65\n65\nfirst 2\nsecond\nfirst 3\nsecond\n"},
+		"images removed":        {`store >out; rm -r .lam/*/*/[0-9]*; : >$G; run; echo $?; RUN=2 run --start-afresh; echo $?`, "65\nfirst 2\nsecond\n0\n"},
+		"cleaned":               {`store >out; lam clean --remove --ended no-job >&2; : >$G; RUN=2 run`, "first 2\nsecond\n"},
+		"removed while running": {`tidied >out; : >$G; run >out; cat out`, "first 1\nsecond\n"},
+		"removed beside a pipe": {`tidied | cat >/dev/null; : >$G; run | cat`, "first 1\nsecond\n"},
+		"looks around":          {`lam batch find . -mindepth 2; echo $?`, "0\n"},
 		"without its own TMPDIR": {`mkdir ../4711; export PBS_JOBID=4711; job='echo >$TMPDIR/own; '$job
 TMPDIR=${PWD%/*}/4711 RUN=1 setsid bash -c 'lam batch --files-exempt "gate*" bash -c "$0" & echo $! >$G.pid; wait' "$job" >out &
 await '[ -e $G.waits ]'; kill $(cat $G.pid); await 'grep -q "submit it again" ../err'; kill $!; wait; rm -r ../4711

@@ -79,6 +79,7 @@ func (c *carrier) carry(ctx context.Context) (unix.WaitStatus, error) {
 	if c.Observe != nil {
 		c.Observe(c.step, nil)
 	}
+	c.backup.Refresh()
 	return c.drive(ctx, told)
 }
 
@@ -94,6 +95,8 @@ func (c *carrier) ready(ctx context.Context) (err error) {
 		if c.step, err = c.find(ctx, c.space); err != nil {
 			return err
 		}
+	} else if err := c.checkVanished(ctx); err != nil {
+		return err
 	}
 	c.space.Step, c.guard = c.step, c.newGuard()
 	if c.step.Record.Status != nil {
@@ -114,6 +117,7 @@ func (c *carrier) ready(ctx context.Context) (err error) {
 	if err := c.installScript(ctx); err != nil {
 		return err
 	}
+	c.backup = c.step.NewBackup()
 	return c.begin(ctx)
 }
 
@@ -136,7 +140,8 @@ type carrier struct {
 	earlier       time.Duration // how long it ran in earlier runs
 	said          atomic.Int64  // bytes of messages since start
 	printedBefore string        // Mark.Printed of the checkpoint that it has resumed from
-	conflict      error         // why it starts afresh
+	backup        *ledger.Backup
+	conflict      error // why it starts afresh
 }
 
 // run returns the record of the newest run.

@@ -63,7 +63,13 @@ func (s *site) Job(context.Context) (system.Job, error) {
 func (s *site) Prepare(context.Context) error                   { return nil }
 func (s *site) Outlook(context.Context) (system.Outlook, error) { return s.answer() }
 func (s *site) Warns(unix.Signal) bool                          { return false }
-func (s *site) Over(context.Context, string) bool               { return false }
+func (s *site) Query(context.Context, system.Identity) (system.Status, error) {
+	return system.Status{}, nil
+}
+
+func (s *site) Resuming(context.Context, system.Kind, string) ([]system.Identity, error) {
+	return nil, nil
+}
 
 func (s *site) Requeue(context.Context, bool) error {
 	s.mu.Lock()

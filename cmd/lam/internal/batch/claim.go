@@ -18,6 +18,9 @@ import (
 func (cfg *Config) find(ctx context.Context, space *workspace.Space) (*ledger.Step, error) {
 	j, err := system.AwaitJob(ctx, cfg.System, cfg.Say)
 	if err == nil {
+		err = cfg.checkInherited(j)
+	}
+	if err == nil {
 		j, err = ledger.Resolve(ctx, cfg.Dir, j, cfg.System, cfg.Say)
 	}
 	if err != nil {
@@ -25,9 +28,6 @@ func (cfg *Config) find(ctx context.Context, space *workspace.Space) (*ledger.St
 	}
 	if len(cfg.Outputs) > 0 {
 		j.Outputs = cfg.allOutputs(j.Outputs)
-	}
-	if err := cfg.checkSuccessor(j); err != nil {
-		return nil, err
 	}
 	l, err := ledger.Open(ctx, cfg.Dir, j)
 	if err != nil {

@@ -25,6 +25,7 @@ type driver struct {
 	saver     saver
 	follower  follower
 	exits     chan ended
+	removals  <-chan struct{}
 	status    unix.WaitStatus // of a program that has finished, after its findings
 	failure   error           // of the engine, or of --preflight
 	queueErr  error           // of the last Requeue
@@ -57,12 +58,13 @@ func (c *carrier) drive(ctx context.Context, early os.Signal) (status unix.WaitS
 		forget()
 		err = errors.Join(err, c.program.Close(), c.images.Close())
 	}()
+	d.removals = c.backup.Watch(waiting)
 	d.allowRequeue(ctx)
 	end, err := d.handle(ctx, machine.Started{})
 	for e := machine.Event(d.signal(early)); end == nil && err == nil; {
 		if end, err = d.handle(ctx, e); end == nil && err == nil {
 			d.follower.set(ctx, d.state.Computing())
-			e = d.await()
+			e = d.await(ctx)
 		}
 	}
 	if err != nil {
@@ -92,7 +94,7 @@ func (d *driver) policy() machine.Policy {
 func (d *driver) now() time.Duration { return time.Since(d.start) }
 
 // await returns the next event that is no reply, or nil.
-func (d *driver) await() machine.Event {
+func (d *driver) await(ctx context.Context) machine.Event {
 	timer := time.NewTimer(d.state.Wait(d.now()))
 	defer timer.Stop()
 	select {
@@ -104,6 +106,11 @@ func (d *driver) await() machine.Event {
 		return d.signal(s)
 	case <-d.watched.boundaries:
 		return machine.StepBegan{}
+	case <-d.removals:
+		if d.saver.done == nil && d.repair(ctx) {
+			return machine.Requested{}
+		}
+		return machine.Tick{}
 	case <-d.program.Asks():
 		return machine.Requested{}
 	case loss := <-d.saver.pendingLosses():
@@ -186,6 +193,7 @@ func (d *driver) perform(ctx context.Context, a machine.Action) (machine.Event, 
 		d.salvage(ctx, a.Within)
 	case machine.DiscardCheckpoints:
 		d.room.stop()
+		d.backup.ForgetCheckpoint()
 		if err := d.step.Keep(0); err != nil {
 			d.Say(fmt.Sprintf("cannot remove the checkpoints in %s: %v", d.step.Dir, err))
 		}

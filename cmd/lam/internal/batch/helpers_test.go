@@ -34,4 +34,10 @@ func closeStep(t *testing.T, s *ledger.Step) {
 // over is a batch system that knows of no job.
 type over struct{ system.System }
 
-func (over) Over(context.Context, string) bool { return true }
+func (over) Query(context.Context, system.Identity) (system.Status, error) {
+	return system.Status{Ended: true}, nil
+}
+
+func (over) Resuming(context.Context, system.Kind, string) ([]system.Identity, error) {
+	return nil, nil
+}

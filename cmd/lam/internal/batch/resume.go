@@ -76,7 +76,7 @@ func (c *carrier) goOn(ctx context.Context) (_ job.Epoch, err error) {
 	case err != nil:
 		return 0, err
 	case !resumes:
-		return 0, c.startNew(ctx, epoch > 0)
+		return 0, c.startNew(ctx, c.conflict != nil)
 	}
 	return epoch, c.restart(ctx, epoch)
 }

@@ -21,7 +21,7 @@ func (c *carrier) adoptRules() error {
 	if c.rules = system.RulesOf(c.System); !c.rules.Apply() {
 		return nil
 	}
-	system.ShareSuccessor(c.System, ledger.SubmitOnce(c.Dir, func(id string) { c.tell("the job continues as %s", id) }))
+	system.ShareSuccessor(c.System, ledger.SubmitOnce(c.Dir, c.System, func(id string) { c.tell("the job continues as %s", id) }))
 	if c.rules.Nodes > 1 {
 		c.Say(fmt.Sprintf("this job has %d nodes, but only processes on %s are protected: mpiexec does not use the other nodes, "+
 			"and what ssh, qrsh or pbsdsh start there is not checkpointed. Request one node", c.rules.Nodes, host.Name()))

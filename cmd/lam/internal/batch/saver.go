@@ -43,6 +43,7 @@ type saved struct {
 
 // begin starts a checkpoint. The guard's copies follow it, for up to copyTime.
 func (s *saver) begin(ctx context.Context, last bool, copyTime time.Duration) {
+	s.repair(ctx)
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan saved, 1)
 	s.done, s.cancel = done, cancel
@@ -118,6 +119,9 @@ func (s *saver) save(ctx context.Context, last bool) saved {
 			if s.step.Record.Marks == nil {
 				s.step.Record.Marks = map[job.Epoch]ledger.Mark{}
 			}
+			if s.backup.Damaged() {
+				return errors.New("files were removed from " + s.step.Ledger.Dir + " meanwhile")
+			}
 			s.step.Record.Marks[e], s.step.Record.Rescued = m, 0
 			return s.step.Save()
 		},
@@ -159,6 +163,7 @@ func (s *saver) record(r saved) machine.Checkpointed {
 	if err := errors.Join(s.step.Keep(ledger.Kept), s.step.Save(), journal.ReleaseStart(rec.Files)); err != nil {
 		s.Say("old checkpoints stay: " + err.Error())
 	}
+	s.backup.Refresh()
 	if !r.last || s.Cluster { // on one node, the last image is checked only by the next run
 		s.room.start(s.images, r.Epoch, max(r.Bytes, r.New))
 	}

@@ -25,6 +25,7 @@ func (c *carrier) keepStart(ctx context.Context, policy job.FilePolicy, files jo
 		host.GitIgnore(dir)
 	}
 	c.streams.Declare(0)
+	defer c.signJournals(places) // once the record is saved
 	return errors.Join(c.guard.LogWrites(ctx, files), c.step.Save())
 }
 
@@ -77,6 +78,7 @@ func (c *carrier) startNew(ctx context.Context, afresh bool) error {
 		c.streams.Drop()
 		return err
 	}
+	clear(c.step.Record.Marks) // none has an image
 	if c.Cluster {
 		c.space.WarnOfLocalDir()
 		err = host.Empty(c.images.Path()) // it is bound to an earlier job, which left no complete image

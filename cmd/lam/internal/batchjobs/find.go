@@ -1,7 +1,9 @@
 package batchjobs
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,13 +16,15 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 )
 
 // Survey is one look at the user's jobs.
 type Survey struct {
-	Slurm
 	Jobs []*Job // by name; only named until Inspect
 
+	getenv func(string) string
+	queues *system.Client
 	index  Index
 	known  map[string]bool // full names of all jobs
 	arrays map[string]bool // and of the arrays that they belong to
@@ -28,7 +32,7 @@ type Survey struct {
 
 // Find finds the jobs of the index, those beside them, and those in more directories of checkpoints.
 func Find(getenv func(string) string, warn func(error), dirs ...string) *Survey {
-	s := &Survey{Slurm: Slurm{Getenv: getenv}, index: IndexOf(getenv), known: map[string]bool{}, arrays: map[string]bool{}}
+	s := &Survey{getenv: getenv, queues: system.NewLister(getenv), index: IndexOf(getenv), known: map[string]bool{}, arrays: map[string]bool{}}
 	var entries []entry
 	for e, err := range s.index.entries {
 		if err != nil {
@@ -54,18 +58,24 @@ func Find(getenv func(string) string, warn func(error), dirs ...string) *Survey 
 			}
 		}
 	}
+	listed := map[string]bool{}
+	for _, e := range entries {
+		listed[filepath.Join(resolved[filepath.Dir(e.Ledger)], filepath.Base(e.Ledger))] = system.PlainName(e.Job) == filepath.Base(e.Ledger)
+	}
 	for _, e := range entries {
 		name := filepath.Base(e.Ledger)
 		dir := filepath.Join(resolved[filepath.Dir(e.Ledger)], name)
-		if moved := byName[name]; byDir[dir] == nil && moved != nil && slurmName.MatchString(name) {
+		if moved := byName[name]; byDir[dir] == nil && moved != nil && !listed[moved.Dir] && inSlurm(name) {
 			dir = moved.Dir
 		}
 		j := add(dir)
 		j.entries = append(j.entries, e)
-		j.addHeir(e.Job)
 	}
 	for _, j := range s.Jobs {
 		slices.SortFunc(j.entries, func(a, b entry) int { return byNumber(a.Job, b.Job) })
+		for _, e := range j.entries {
+			j.addHeir(system.PlainName(e.Job))
+		}
 		for _, name := range j.names() {
 			s.known[name], s.arrays[arrayOf(name)] = true, true
 		}
@@ -108,7 +118,11 @@ func byNumber(a, b string) int {
 func (s *Survey) Named(word string) (jobs []*Job, _ error) {
 	meant, twice := map[string]bool{}, false
 	var places []string
+	current := slices.ContainsFunc(s.Jobs, func(j *Job) bool { return !j.superseded() && answersTo(j.Job, word) })
 	for _, j := range s.Jobs {
+		if current && j.superseded() {
+			continue
+		}
 		for _, name := range j.names() {
 			if !answersTo(name, word) {
 				name = arrayOf(name)
@@ -129,7 +143,17 @@ func (s *Survey) Named(word string) (jobs []*Job, _ error) {
 func answersTo(name, word string) bool {
 	id := shortID(name)
 	number, _, _ := strings.Cut(id, ".") // PBS adds its server
-	return name != "" && (word == name || word == id || word == number && strings.HasPrefix(name, "job-") && !strings.Contains(id, ".old-"))
+	return name != "" && (word == name || word == id || word == number && id != name)
+}
+
+func inSlurm(name string) bool { return system.ParseName(name).Kind == system.KindSlurm }
+
+// shortID returns what the batch system calls the job of a full name, with the suffix of a namesake.
+func shortID(name string) string {
+	if inSlurm(name) {
+		return system.ParseName(name).Number + name[len(system.PlainName(name)):]
+	}
+	return strings.TrimPrefix(name, "job-")
 }
 
 // Waiting returns the task of an array that Slurm knows and that has not run yet, or nil.
@@ -140,7 +164,7 @@ func (s *Survey) Waiting(ctx context.Context, word string) *Job {
 			continue
 		}
 		task := word[len(array):]
-		if q := s.queueOf(ctx, j.Job); q != nil && q.states[j.ID+task] != "" {
+		if status, _ := s.queues.Query(ctx, system.ParseName(j.Job+task)); status.State != "" {
 			return &Job{Job: j.Job + task, ID: j.ID + task, Dir: j.Dir + task, Name: j.last().Name}
 		}
 	}
@@ -152,13 +176,14 @@ func (s *Survey) Waiting(ctx context.Context, word string) *Job {
 func (s *Survey) Inspect(ctx context.Context, jobs []*Job) []*Job {
 	shown := []*Job{}
 	for _, j := range jobs {
+		j.getenv = s.getenv
 		j.read()
 		s.locate(ctx, j)
 		j.judge()
 		old := len(j.entries) > 0 && time.Since(j.last().Time) > remembered
 		switch {
 		case j.over && s.arrays[j.Job] && len(j.Left) == 0:
-		case old && len(j.Left) == 0 && (j.over || !slurmName.MatchString(j.last().Job)):
+		case old && len(j.Left) == 0 && (j.over || errors.Is(j.unasked, system.ErrCannotAsk)):
 			s.index.forget(j.entries...)
 		default:
 			shown = append(shown, j)
@@ -169,23 +194,30 @@ func (s *Survey) Inspect(ctx context.Context, jobs []*Job) []*Job {
 
 // locate finds out whether a job, or one that resumes it, is still in the queue.
 func (s *Survey) locate(ctx context.Context, j *Job) {
-	for _, name := range j.names() {
-		q := s.queueOf(ctx, name)
-		if q == nil { // only the job itself can tell
-			e := j.last()
-			j.over = e.ExitCode != nil && (e.Whole && e.Note == "" || gone(j.Dir))
-			continue
+	j.owners = ledger.Contents{Dir: j.Dir, Calls: j.ledger.Calls, Steps: j.ledger.Steps}
+	calls := &j.owners.Calls
+	for _, e := range j.entries {
+		name := system.PlainName(e.Job)
+		if _, known := calls.Jobs[name]; !known && !strings.Contains(e.Job, system.OldSuffix) {
+			calls.AddJob(name, cmp.Or(e.Identity, system.ParseName(name)))
 		}
-		id := shortID(name)
-		j.SlurmState, j.unasked = q.states[id], q.err
-		for _, task := range q.tasks[id] {
-			if !isOver(q.states[task]) && !s.known[name+task[len(id):]] {
-				j.SlurmState = "PENDING" // or about to record itself
+	}
+	if j.ledger.Dir == "" && len(j.ResumedAs) > 0 {
+		calls.Heir = j.ResumedAs[len(j.ResumedAs)-1]
+	}
+	status, err := j.owners.CheckEnded(ctx, s.queues)
+	j.SlurmState, j.over = status.State, err == nil
+	if alive, ok := errors.AsType[ledger.AliveError](err); ok {
+		j.alive = &alive
+		return
+	}
+	j.unasked = err
+	for _, name := range j.names() {
+		for _, task := range s.queues.Tasks(ctx, calls.Identity(name)) {
+			if !s.known[name+task] { // it waits, or is about to record itself
+				j.SlurmState, j.over, j.alive = "PENDING", false, &ledger.AliveError{Number: shortID(name)}
 				j.Tasks++
 			}
-		}
-		if j.over = q.err == nil && isOver(j.SlurmState); !j.over {
-			return
 		}
 	}
 }

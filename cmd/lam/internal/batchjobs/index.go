@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/journal"
 )
@@ -46,12 +48,16 @@ func (x Index) Variable() string { return IndexVariable + "=" + string(x) }
 
 // entry is the file of a job. An array has one from its submission, and each task one from its first run.
 type entry struct {
-	Job    string    `json:"job"`    // as system.Job.Own
+	Job    string    `json:"job"`    // as system.Job.Own, with the suffix of a namesake
 	Ledger string    `json:"ledger"` // a directory; that of another job, if this one resumes it
 	Name   string    `json:"name"`
 	Time   time.Time `json:"time"`          // of the last change
 	Run    string    `json:"run,omitempty"` // as system.Job.Run
 	Runs   int       `json:"runs,omitempty"`
+
+	Identity system.Identity `json:"identity,omitzero"`
+	// Steps are those that the ledger must have, and whether each has finished. Releases up to 2683f688 have none.
+	Steps map[string]bool `json:"steps,omitempty"`
 
 	Figures     Figures          `json:"figures,omitzero"`      // of the programs that have ended
 	ExitCode    *int             `json:"exit_code,omitempty"`   // of the last one
@@ -63,31 +69,64 @@ type entry struct {
 
 func (x Index) path(name string) string { return filepath.Join(string(x), name+".json") }
 
-// update changes the entry of a job. It does not wait for a file server that hangs.
-func (x Index) update(name string, change func(*entry)) error {
+// load returns the entry of a job, which has only a name if there is none. Jobs of two servers do not share one.
+func (x Index) load(name string, id system.Identity) entry {
+	var e entry
+	name = system.PlainName(name)
+	switch qualified := id.Qualify(name); {
+	case format.Load(x.path(qualified), &e) == nil:
+		e.Job = qualified
+	case format.Load(x.path(name), &e) != nil: // Save refuses a newer one
+		e = entry{Job: name}
+	case id.OtherServer(e.Identity):
+		e = entry{Job: qualified}
+	default:
+		e.Job = name
+	}
+	return e
+}
+
+// access calls do if there is an index. It does not wait for a file server that hangs.
+func (x Index) access(do func() error) error {
 	if !filepath.IsAbs(string(x)) {
 		return nil
 	}
 	done := make(chan error, 1)
-	go func() {
-		var e entry
-		if format.Load(x.path(name), &e) != nil { // Save refuses a newer one
-			e = entry{}
-		}
-		change(&e)
-		e.Job, e.Time = name, time.Now()
-		err := os.MkdirAll(string(x), 0o700)
-		if err == nil {
-			err = format.Save(x.path(name), &e)
-		}
-		x.prune()
-		done <- err
-	}()
+	go func() { done <- do() }()
 	select {
 	case err := <-done:
 		return err
 	case <-time.After(patience):
 		return fmt.Errorf("%s: %w", x, os.ErrDeadlineExceeded)
+	}
+}
+
+// update changes the entry of a job.
+func (x Index) update(name string, id system.Identity, change func(*entry)) error {
+	return x.access(func() error {
+		e := x.load(name, id)
+		old := e
+		if change(&e); old.Run != "" && old.Run != e.Run && host.Resolved(old.Ledger) != host.Resolved(e.Ledger) && !gone(old.Ledger) {
+			x.archive(old)
+		}
+		e.Job, e.Time = old.Job, time.Now()
+		err := os.MkdirAll(string(x), 0o700)
+		if err == nil {
+			err = format.Save(x.path(e.Job), &e)
+		}
+		x.prune()
+		return err
+	})
+}
+
+// archive keeps the entry of a job whose number was used again.
+func (x Index) archive(e entry) {
+	for n, name := 1, e.Job; ; n++ {
+		e.Job = fmt.Sprint(name, system.OldSuffix, n)
+		if _, err := os.Lstat(x.path(e.Job)); err != nil {
+			_ = format.Save(x.path(e.Job), &e) // --lam-dir still finds the job
+			return
+		}
 	}
 }
 
@@ -124,7 +163,7 @@ func (x Index) prune() {
 		return
 	}
 	for e, err := range x.entries {
-		if err == nil && e.ExitCode != nil && len(e.Journals) == 0 && time.Since(e.Time) > remembered && gone(e.Ledger) {
+		if err == nil && e.ExitCode != nil && len(e.Journals) == 0 && !e.unfinished() && time.Since(e.Time) > remembered && gone(e.Ledger) {
 			x.forget(e)
 		}
 	}
@@ -137,10 +176,10 @@ func (x Index) forget(entries ...entry) {
 }
 
 // Submitted records a job whose submission began at a time. The job itself may have been quicker.
-func (x Index) Submitted(job, name, ledger string, began time.Time) error {
-	return x.update(job, func(e *entry) {
+func (x Index) Submitted(job string, id system.Identity, name, ledger string, began time.Time) error {
+	return x.update(job, id, func(e *entry) {
 		if e.Time.Before(began) { // numbers repeat
-			*e = entry{Name: name, Ledger: ledger}
+			*e = entry{Name: name, Ledger: ledger, Identity: id}
 		}
 	})
 }

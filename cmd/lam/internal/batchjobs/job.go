@@ -2,6 +2,7 @@ package batchjobs
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/internal/usertext"
@@ -56,16 +58,19 @@ type Job struct {
 	History  []ledger.Run `json:"history,omitempty"`
 	SetAside []aside.Item `json:"set_aside,omitempty"`
 
+	getenv   func(string) string
 	entries  []entry
+	owners   ledger.Contents    // the ledger, with the jobs that only the index names
+	alive    *ledger.AliveError // the job that is in the queue
 	ledger   ledger.Contents
 	journals []journal.Config
 	unread   error           // why the ledger cannot be read
-	unasked  error           // why Slurm cannot be asked
+	unasked  error           // why its end is not certain
 	over     bool            // known to have ended for good
 	runs     bool            // a program holds its lock
 	stored   *ledger.Stored  // a program that can be resumed
-	loss     job.JournalLoss // that affects its checkpoint
 	failing  string          // why checkpoints fail
+	loss     job.JournalLoss // that affects its checkpoint
 }
 
 // Checkpoint is the last checkpoint of a job.
@@ -107,10 +112,23 @@ func (j *Job) names() []string { return append([]string{j.Job}, j.ResumedAs...) 
 func (j *Job) Current() string { return shortID(j.names()[len(j.ResumedAs)]) }
 
 func (j *Job) addHeir(name string) {
-	if name != "" && !slices.Contains(j.names(), name) {
+	if name != "" && name != system.PlainName(j.Job) && !slices.Contains(j.names(), name) {
 		j.ResumedAs = append(j.ResumedAs, name)
 		slices.SortFunc(j.ResumedAs, byNumber)
 	}
+}
+
+// superseded reports whether a later job has got the number.
+func (j *Job) superseded() bool {
+	return strings.Contains(j.Job, system.OldSuffix) || strings.Contains(j.last().Job, system.OldSuffix)
+}
+
+// silence returns why a server that should know the job has not answered, or nil.
+func (j *Job) silence() error {
+	if errors.Is(j.unasked, system.ErrCannotAsk) || errors.Is(j.unasked, ledger.ErrNoServer) {
+		return nil
+	}
+	return j.unasked
 }
 
 // last returns the newest entry; an empty one if there is none.
@@ -229,18 +247,18 @@ func (j *Job) judge() {
 	if j.Tasks > 0 {
 		j.note("%s not started", usertext.Count(j.Tasks, "task has", "tasks have"))
 	}
-	if err := cmp.Or(j.unread, j.unasked); err != nil {
+	if err := cmp.Or(j.unread, j.silence()); err != nil {
 		j.note("%v", err)
 	}
 }
 
 func (j *Job) state() State {
 	switch slurm := j.SlurmState; {
-	case j.runs || slices.Contains([]string{"RUNNING", "COMPLETING", "SUSPENDED"}, slurm):
+	case j.runs || j.alive != nil && j.alive.Running:
 		return Running
-	case !isOver(slurm):
+	case j.alive != nil:
 		return Queued
-	case j.unread != nil, j.unasked != nil && j.ExitCode == nil:
+	case j.unread != nil, j.silence() != nil && j.ExitCode == nil:
 		return Unknown
 	case j.stored != nil:
 		return Stored
@@ -269,6 +287,8 @@ func (j *Job) protection() (verdict, why string) {
 		return "AT_RISK", j.loss.Risk()
 	case j.stored != nil:
 		return "YES", "it can continue from its last checkpoint"
+	case j.State == Queued && len(j.ledger.Steps) == 0 && j.last().unfinished():
+		return "NO", "its checkpoints are gone, or out of sight here"
 	case j.State == Queued:
 		return "NO", "it has not started yet"
 	case j.State == Running || j.State == Unknown:

@@ -15,7 +15,9 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/job"
 )
 
 // ScriptStep is the name of the step of a whole batch script, whose path changes from run to run.
@@ -33,8 +35,8 @@ type request struct {
 //
 // Expected errors: one that says why it cannot be resumed, or how the user can do that.
 func (j *Job) Request(warn func(string)) (*script.Request, error) {
-	inSlurm := slices.ContainsFunc(j.names(), slurmName.MatchString)
-	if err := j.busy(!inSlurm); err != nil {
+	inSlurm := slices.ContainsFunc(j.names(), inSlurm)
+	if err := j.busy(!inSlurm || j.silence() == nil); err != nil {
 		return nil, err
 	}
 	if j.stored == nil {
@@ -75,13 +77,16 @@ func (j *Job) byHand(inSlurm bool) error {
 //
 // Expected errors: those of script.Submission.Again.
 func (s *Survey) Resume(ctx context.Context, j *Job, r *script.Request, sub *script.Submission) error {
-	if m := slurmName.FindStringSubmatch(j.names()[len(j.ResumedAs)]); m != nil && m[1] != "" && m[1] != s.local {
-		sub.Options = append([]string{"--clusters=" + m[1]}, sub.Options...)
+	if _, err := j.owners.CheckEnded(ctx, system.NewClient(s.getenv)); errors.As(err, &ledger.AliveError{}) { // squeue may hide it
+		return &apierror.Exit{Code: job.ExitUsage, Err: fmt.Errorf("cannot resume %s: %w", j.ID, err)}
 	}
-	return s.resubmit(ctx, &j.ledger, *r, sub)
+	if cluster := system.ParseName(j.names()[len(j.ResumedAs)]).Cluster; cluster != "" && cluster != s.queues.DefaultCluster(ctx) {
+		sub.Options = append([]string{"--clusters=" + cluster}, sub.Options...)
+	}
+	return resubmit(ctx, s.getenv, &j.ledger, *r, sub)
 }
 
-func (s *Slurm) resubmit(ctx context.Context, l *ledger.Contents, r script.Request, sub *script.Submission) (err error) {
+func resubmit(ctx context.Context, getenv func(string) string, l *ledger.Contents, r script.Request, sub *script.Submission) (err error) {
 	if sub.Lam, err = os.Executable(); err != nil {
 		return err
 	}
@@ -95,10 +100,10 @@ func (s *Slurm) resubmit(ctx context.Context, l *ledger.Contents, r script.Reque
 		if task := r.Task(); task != "" {
 			id += "_" + task
 		}
-		name, err := s.FullName(ctx, id, cluster)
+		name, identity, err := system.NewClient(getenv).Accepted(ctx, id, cluster)
 		if err == nil {
-			err = errors.Join(l.SetHeir(ctx, name), reserved.Close())
-			_ = IndexOf(s.Getenv).Submitted(name, sub.Request().Name(), l.Dir, began) //nolint:errcheck // the ledger names it
+			err = errors.Join(l.AddWaiting(ctx, name, identity, true), reserved.Close())
+			_ = IndexOf(getenv).Submitted(name, identity, sub.Request().Name(), l.Dir, began) //nolint:errcheck // the ledger names it
 		}
 		if err != nil {
 			sub.Warn(fmt.Sprintf("job %s is submitted, but not recorded until it runs: %v", id, err))

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
@@ -22,10 +23,10 @@ import (
 
 // Tracker records one call of lam in a job. Its failures never fail the job.
 type Tracker struct {
-	Slurm
-	Whole bool     // the program is the job's own script
-	Flags []string // of lam, for such a script
-	cfg   batch.Config
+	Getenv func(string) string
+	Whole  bool     // the program is the job's own script
+	Flags  []string // of lam, for such a script
+	cfg    batch.Config
 
 	ledger  *ledger.Ledger // once the program runs
 	request *script.Request
@@ -39,6 +40,7 @@ func (t *Tracker) Attach(ctx context.Context, cfg batch.Config) batch.Config {
 	if inSlurm {
 		cfg.Successor = func(ctx context.Context) (string, error) { return t.successor(ctx, slurm.ID()) }
 	}
+	cfg.Witness = IndexOf(t.Getenv)
 	cfg.Observe = func(step *ledger.Step, end *batch.End) {
 		if step == nil || step.Ledger.Job.ID == "" {
 			return
@@ -55,15 +57,16 @@ func (t *Tracker) Attach(ctx context.Context, cfg batch.Config) batch.Config {
 
 // record changes the entry of a running job.
 func (t *Tracker) record(j system.Job, dir, name string, change func(*entry)) {
-	_ = IndexOf(t.Getenv).update(j.Own(), func(e *entry) { //nolint:errcheck // nodes may not write to the home directory
+	_ = IndexOf(t.Getenv).update(j.Own(), j.Identity, func(e *entry) { //nolint:errcheck // nodes may not write to the home directory
 		if e.Run != j.Run {
-			if j.First || e.Ledger != dir { // numbers repeat
+			if e.Run == "" && j.First || !j.Is(e.Identity, e.Run) || e.Ledger != dir { // numbers repeat
 				*e = entry{}
 			}
 			e.Runs++
 		}
 		e.Name = cmp.Or(e.Name, t.Getenv("SLURM_JOB_NAME"), t.Getenv("PBS_JOBNAME"), t.Getenv("JOB_NAME"), name)
 		e.Ledger, e.Run, e.Whole, e.ExitCode, e.Note, e.Unprotected = dir, j.Run, t.Whole, nil, "", ""
+		e.Identity = j.Identity
 		change(e)
 	})
 }
@@ -77,7 +80,12 @@ func (t *Tracker) observe(step *ledger.Step, end *batch.End) {
 	if t.request != nil {
 		name = t.request.Name()
 	}
+	displaced, stored, ended := step.Ledger.Displaced, len(r.Runs) > 0 && !step.Forgotten, r.Status != nil
 	t.record(step.Ledger.Job, step.Ledger.Dir, name, func(e *entry) {
+		if displaced != "" && end == nil {
+			IndexOf(t.Getenv).archive(entry{Job: step.Ledger.Job.ID, Ledger: displaced, Time: time.Now()})
+		}
+		e.noteStep(step.Name, stored, ended)
 		if e.Journals = journals; t.Whole {
 			e.Figures = figures
 		} else if finished {
@@ -100,7 +108,7 @@ func (t *Tracker) observe(step *ledger.Step, end *batch.End) {
 // Unprotected records why the job runs without checkpoints, which would be below dir.
 func Unprotected(ctx context.Context, getenv func(string) string, s system.System, dir string, why error) {
 	if j, err := s.Job(ctx); err == nil && j.ID != "" && filepath.IsAbs(dir) {
-		t := Tracker{Slurm: Slurm{Getenv: getenv}}
+		t := Tracker{Getenv: getenv}
 		t.record(j, filepath.Join(dir, j.ID), "", func(e *entry) { e.Unprotected = why.Error() })
 	}
 }
@@ -114,7 +122,7 @@ func (t *Tracker) keepRequest(ctx context.Context, id string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	r, err := script.RequestOf(cmp.Or(t.cfg.Caller, os.Getpid()), func() (string, error) { return t.ask(ctx, "scontrol", "show", "job", id) })
+	r, err := script.RequestOf(cmp.Or(t.cfg.Caller, os.Getpid()), func() (string, error) { return system.NewClient(t.Getenv).Control(ctx, "show", "job", id) })
 	if err != nil {
 		return err
 	}
@@ -142,8 +150,7 @@ func (t *Tracker) successor(ctx context.Context, after string) (id string, _ err
 		return shortID(heir), nil
 	}
 	var said strings.Builder
-	t.local = t.Getenv("SLURM_CLUSTER_NAME")
-	err = t.resubmit(ctx, &l, *t.request, &script.Submission{
+	err = resubmit(ctx, t.Getenv, &l, *t.request, &script.Submission{
 		Command: script.Command{Options: []string{"--dependency=afterany:" + after}},
 		Stdout:  io.Discard, Stderr: &said, Warn: func(string) {}, Accepted: func(number, _ string) { id = number },
 	})

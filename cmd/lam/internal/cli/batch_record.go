@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
 	"github.com/lampause/lampause/cmd/lam/internal/cli/progress"
@@ -15,7 +16,7 @@ import (
 
 // tracker returns what records a run whose checkpoints are below dir.
 func tracker(a *App, o *batchOptions, dir string) *batchjobs.Tracker {
-	t := &batchjobs.Tracker{Slurm: batchjobs.Slurm{Getenv: a.Env.Get}, Whole: o.isJob()}
+	t := &batchjobs.Tracker{Getenv: a.Env.Get, Whole: o.isJob()}
 	if t.Whole {
 		t.Flags = append(o.args(), "--lam-dir="+dir)
 	}
@@ -27,10 +28,15 @@ func accepted(ctx context.Context, a *App, o *batchOptions, s *script.Submission
 	began := time.Now()
 	return func(id, cluster string) {
 		dir := cmp.Or(o.dir, s.DefaultDir())
-		name, err := (&batchjobs.Slurm{Getenv: a.Env.Get}).FullName(ctx, id, cluster)
+		name, identity, err := system.NewClient(a.Env.Get).Accepted(ctx, id, cluster)
 		if err == nil {
 			stored := cmp.Or(system.FileName(withSettings(func(string) string { return "" }, s.Settings.Variables)(system.JobVariable)), name)
-			err = batchjobs.IndexOf(a.Env.Get).Submitted(name, s.Request().Name(), filepath.Join(dir, stored), began)
+			if l, err := ledger.Read(filepath.Join(dir, stored)); err == nil && stored != name && len(l.Steps) > 0 {
+				if err := l.AddWaiting(ctx, name, identity, false); err != nil {
+					a.note("job %s is not recorded in %s until it runs: %v", id, l.Dir, err)
+				}
+			}
+			err = batchjobs.IndexOf(a.Env.Get).Submitted(name, identity, s.Request().Name(), filepath.Join(dir, stored), began)
 		}
 		if progress.On(a.Stderr, "any") == nil || o.quiet {
 			return

@@ -78,7 +78,7 @@ func (o cleanOptions) clean(ctx context.Context, a *App, jobs []*batchjobs.Job, 
 		err := j.Removable(o.ended)
 		tried := o.remove && (err == nil || named)
 		if o.remove && err == nil {
-			err = j.Remove(ctx)
+			err = j.Remove(ctx, o.ended)
 			l.Removed, verdict = err == nil, "removed"
 		}
 		if removable = removable || err == nil; err != nil {

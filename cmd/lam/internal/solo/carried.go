@@ -296,7 +296,7 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 	if err != nil {
 		return batch.Saved{}, err
 	}
-	epoch = max(epoch, c.tried+1) // one that failed may have left nothing
+	epoch = max(epoch, c.tried+1, c.newest+1) // one that failed or was removed has left nothing
 	begin, written := time.Now(), int64(0)
 	k := &Checkpoint{PID: c.pid, Epoch: epoch, Kill: last, Patience: wishes.Patience, own: []string{c.temp}, checker: &c.checker}
 	k.Preflight = c.preflight && c.newest == 0 && !last

@@ -1,9 +1,9 @@
 #!/usr/bin/python3
-"""A stand-in for pbs_server, qsub, qstat and qdel of OpenPBS, after their manual pages. Jobs are files in $PBS_HOME."""
+"""A stand-in for pbs_server, qsub, qstat, qselect and qdel of OpenPBS, after their manual pages. Jobs are files in $PBS_HOME."""
 import fcntl, getopt, glob, json, os, re, shlex, shutil, signal, subprocess, sys, time
 
 HOME = os.environ["PBS_HOME"]
-OPTIONS = "A:C:e:fj:J:k:l:m:M:N:o:p:P:q:r:R:S:v:VW:"
+OPTIONS = "A:C:e:fhj:J:k:l:m:M:N:o:p:P:q:r:R:S:v:VW:"
 PLAIN = {"-A": "Account_Name", "-N": "Job_Name", "-j": "Join_Path", "-o": "Output_Path", "-e": "Error_Path"}
 
 
@@ -33,9 +33,15 @@ def qstat(_, job):
         sys.exit(f"qstat: {job} Job has finished, use -x or -H to obtain historical job information")
     print("Job Id:", job)
     for name, value in attrs.items():
-        line = f"    {name} = {time.ctime(value) if name == 'stime' else value}"
+        line = f"    {name} = {time.ctime(value) if name in ('ctime', 'stime') else value}"
         print("\n\t".join([line[:79]] + re.findall(".{1,71}", line[79:])))
     print()
+
+
+def qselect(*_):
+    for job in (os.path.basename(path).removesuffix(".json") for path in glob.glob(f"{HOME}/*.json")):
+        if load(job)["job_state"] != "F":
+            print(job)
 
 
 def qdel(job):
@@ -85,7 +91,9 @@ def qsub(*args):
         for name in "Output_Path", "Error_Path":
             file = own.get(name, f"{own['Job_Name']}.{name[0].lower()}{number}").removeprefix("n1:")
             own[name] = "n1:" + os.path.abspath(file.replace("^array_index^", str(index)))
-        save(job, own, job_state="H", queue="workq", Submit_arguments=" ".join(args))
+        save(job, own, job_state="H", queue="workq", ctime=time.time(), Submit_arguments=" ".join(args))
+        if ("-h", "") in options:
+            continue
         write(f"{HOME}/{job}.new", json.dumps([job, own, {**env, "PBS_ARRAY_INDEX": str(index)} if array else env, script]))
     print(f"{number}[].server" if array else job)
 
@@ -111,7 +119,7 @@ def run(job, attrs, env, script):
     env = {k: os.environ[k] for k in ("HOME", "USER", "PATH", "PBS_HOME")} | env
     env.update(PBS_JOBID=job, PBS_ENVIRONMENT="PBS_BATCH", PBS_NODEFILE=nodes, TMPDIR=temp)
     out, err = open(f"{HOME}/{job}.OU", "a"), open(f"{HOME}/{job}.ER", "a")
-    save(job, attrs, job_state="R", stime=time.time())
+    save(job, attrs, job_state="R", run_count=1, stime=time.time())
     shell = subprocess.Popen(["-bash", "--noprofile"], executable="/bin/bash", cwd=env["HOME"], env=env,
                              stdin=subprocess.PIPE, stdout=out, stderr=err, start_new_session=True, text=True)
     with shell.stdin:
@@ -143,4 +151,4 @@ def server():
         time.sleep(0.1)
 
 
-{"pbs_server": server, "qsub": qsub, "qstat": qstat, "qdel": qdel}[os.path.basename(sys.argv[0])](*sys.argv[1:])
+{"pbs_server": server, "qsub": qsub, "qstat": qstat, "qselect": qselect, "qdel": qdel}[os.path.basename(sys.argv[0])](*sys.argv[1:])

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"strconv"
+
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 )
 
 // Calls is what the runs of a job did so far.
@@ -20,6 +22,8 @@ type Calls struct {
 	Stopped string                       `json:"stopped,omitempty"` // the last run whose script a call has ended
 
 	Submitter string `json:"submitter,omitempty"` // the last run that has submitted a successor job
+
+	Jobs map[string]system.Identity `json:"jobs,omitempty"` // by plain name; see AddJob
 }
 
 // Call is the last call of a step.

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
+	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/host/statefile"
@@ -55,6 +56,9 @@ func (s *Stored) removable() error {
 		}
 	}
 	images, err := (&Step{Dir: s.Dir, Record: *s.Record}).Images()
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -127,17 +131,27 @@ func JournalsRemovable(all []journal.Config) error {
 	return nil
 }
 
-// Remove removes a ledger that is Removable, with its journals.
+// Remove removes a ledger that is Removable, with its journals, if its job has ended. With ended, the owner's word
+// stands in for a server that does not answer.
 //
-// Expected errors: those of Reserve and of the file system.
-func (c *Contents) Remove(ctx context.Context) error {
+// Expected errors: those of Reserve, of CheckEnded and of the file system.
+func (c *Contents) Remove(ctx context.Context, q system.Querier, ended bool) error {
 	reserved, err := c.Reserve(ctx)
 	if err != nil {
 		return err
 	}
 	err = (&Ledger{Dir: c.Dir}).Locked(ctx, func() error {
-		if now, err := Read(c.Dir); err != nil || now.Calls.Run != c.Calls.Run {
+		now, err := Read(c.Dir)
+		if err != nil || now.Calls.Run != c.Calls.Run {
 			return cmp.Or(err, ErrTakenOver)
+		}
+		for name, id := range c.Calls.Jobs { // the caller may know more
+			if _, known := now.Calls.Jobs[name]; !known {
+				now.Calls.AddJob(name, id)
+			}
+		}
+		if _, err := now.CheckEnded(ctx, q); err != nil && (!ended || errors.As(err, &AliveError{})) {
+			return err
 		}
 		return removeJob(c.Dir)
 	})

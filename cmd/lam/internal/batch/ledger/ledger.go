@@ -1,18 +1,19 @@
 package ledger
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
@@ -41,6 +42,10 @@ const ImageJob job.ID = 1
 type Ledger struct {
 	Dir string
 	Job system.Job
+
+	Displaced string // where Open has moved the ledger of an earlier job with the same number
+
+	calls atomic.Pointer[[]byte] // calls.json as in the Backup
 }
 
 // noJob names the directory of programs that run outside of any job.
@@ -58,22 +63,19 @@ func Open(ctx context.Context, dir string, j system.Job) (*Ledger, error) {
 	if err := checkVersions(l.Dir); err != nil {
 		return nil, err
 	}
-	return l, l.Update(ctx, func(c *Calls) error {
-		if j.Heir != "" {
-			c.Heir = j.Heir
-			return nil
+	return l, l.Update(ctx, func(c *Calls) (err error) {
+		own := system.PlainName(j.Own())
+		if j.Heir != "" || j.Named {
+			if c.Heir = cmp.Or(j.Heir, c.Heir); !j.Is(c.Jobs[own], c.Run) { // an earlier job of the chain had its number
+				delete(c.Jobs, own)
+			}
+		} else if j.ID != "" && !j.Is(c.Jobs[own], c.Run) {
+			*c, err = Calls{}, l.displace()
 		}
-		if !j.First || c.Run == "" || c.Run == j.Run {
-			return nil
+		if j.ID != "" {
+			c.AddJob(own, j.Identity)
 		}
-		// Job numbers repeat when a batch system is set up anew: what is here belongs
-		// to another job, and is moved aside, not removed.
-		old, err := os.MkdirTemp(dir, name+".old-")
-		if err == nil {
-			err = unix.Rename(l.Dir, old) // over the empty directory
-		}
-		*c = Calls{}
-		return errors.Join(err, l.make())
+		return err
 	})
 }
 
@@ -88,15 +90,19 @@ const (
 //
 // Expected errors: one when a third job goes on with them already.
 func Resolve(ctx context.Context, dir string, j system.Job, s system.System, say func(string)) (system.Job, error) {
-	if j.Heir == "" || j.Chained {
+	if j.Heir == "" {
+		return chooseName(ctx, dir, j, s)
+	}
+	if j.Chained {
 		return j, nil
 	}
 	own := j
 	own.ID, own.Heir = j.Heir, ""
-	if _, err := os.Stat(filepath.Join(dir, own.ID)); err == nil {
-		return own, nil // it was settled before
+	own, err := chooseName(ctx, dir, own, s)
+	var settled, c Calls
+	if err = cmp.Or(err, ReadJSON(filepath.Join(dir, own.ID, CallsName), &settled)); err != nil || settled.Run != "" && own.Is(settled.Jobs[j.Heir], settled.Run) {
+		return own, err
 	}
-	var c Calls
 	if err := ReadJSON(filepath.Join(dir, j.ID, CallsName), &c); err != nil || c.Heir == j.Heir {
 		return j, err
 	}
@@ -110,7 +116,10 @@ func Resolve(ctx context.Context, dir string, j system.Job, s system.System, say
 		}
 		return own, nil
 	}
-	if c.Heir != "" && !s.Over(ctx, c.Heir) {
+	if c.Heir == "" {
+		return j, nil
+	}
+	if status, _ := s.Query(ctx, c.Identity(c.Heir)); !status.Ended { // silence is no end
 		return j, fmt.Errorf("%s=%s: job %s goes on with it already (a job of its own has no such variable)", system.JobVariable, j.ID, c.Heir)
 	}
 	return j, nil
@@ -155,6 +164,9 @@ func (l *Ledger) Update(ctx context.Context, change func(*Calls) error) error {
 		var c Calls
 		if err := ReadJSON(path, &c); err != nil {
 			return err
+		}
+		if saved := l.calls.Load(); c.Run == "" && saved != nil { // it was removed while the step runs
+			_ = json.Unmarshal(*saved, &c) // it has been read before
 		}
 		if err := change(&c); err != nil {
 			return err

@@ -141,3 +141,6 @@ func OnDisk(dir string) (int64, error) {
 	})
 	return total, err
 }
+
+// HasSteps reports whether the directory of a job has the record of a program.
+func HasSteps(dir string) bool { return len(glob(dir, "*/"+RecordName)) > 0 }

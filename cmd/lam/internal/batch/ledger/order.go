@@ -37,15 +37,21 @@ func BegunByOldRelease(ctx context.Context, s system.System, dir string) (bool, 
 }
 
 // SubmitOnce records successors in the ledgers below dir, and calls submitted for each.
-func SubmitOnce(dir string, submitted func(id string)) system.Once {
-	return func(ctx context.Context, j system.Job, submit func() (string, error)) error {
+func SubmitOnce(dir string, s system.System, submitted func(id string)) system.Once {
+	return func(ctx context.Context, j system.Job, submit func(string) (string, error)) error {
+		j, err := Resolve(ctx, dir, j, s, func(string) {})
+		if err != nil {
+			return err
+		}
 		return (&Ledger{Dir: filepath.Join(dir, j.ID), Job: j}).Update(ctx, func(c *Calls) error {
 			if c.Submitter == j.Run {
 				return nil
 			}
-			id, err := submit()
+			id, err := submit(j.ID)
 			if err == nil {
 				c.Submitter, c.Heir = j.Run, system.JobID(id) // a sweep spares the ledger while that job waits
+				delete(c.Jobs, c.Heir)                        // numbers repeat
+				c.AddJob(c.Heir, system.PBSIdentity(id))
 				submitted(id)
 			}
 			return err

@@ -53,11 +53,15 @@ func (c *Contents) Reserve(ctx context.Context) (*os.File, error) {
 	return f, nil
 }
 
-// SetHeir records the queued job that will go on with this one. A sweep spares the ledger while it waits.
-func (c *Contents) SetHeir(ctx context.Context, id string) error {
+// AddWaiting records a queued job that will go on with this one, so that the ledger stays. With sole, no other job may.
+func (c *Contents) AddWaiting(ctx context.Context, name string, id system.Identity, sole bool) error {
 	l := &Ledger{Dir: c.Dir}
 	return l.Update(ctx, func(now *Calls) error {
-		now.Heir, l.Job.Run = id, now.Run
+		if l.Job.Run = now.Run; sole {
+			now.Heir = name
+		}
+		delete(now.Jobs, name) // numbers repeat
+		now.AddJob(name, id)
 		return nil
 	})
 }

@@ -193,5 +193,5 @@ func (r *Record) FirstShape() (first system.Shape) {
 // Repeated reports whether j is the failed command once more, which starts afresh unless it was killed. A job
 // that names the failed one resumes it. f may be nil.
 func (f *Failure) Repeated(j *system.Job) bool {
-	return f != nil && !f.Killed && (j.Own() == f.Job || j.Chained && f.Named)
+	return f != nil && !f.Killed && (j.Own() == f.Job && !j.First || j.Chained && f.Named)
 }

@@ -90,6 +90,9 @@ func HasStored(ctx context.Context, s system.System, dir string, argv []string) 
 		return box.HasArchive(), nil
 	}
 	j, err := s.Job(ctx)
+	if err == nil && j.Heir == "" {
+		j, err = chooseName(ctx, dir, j, s)
+	}
 	if err != nil {
 		return false, err
 	}

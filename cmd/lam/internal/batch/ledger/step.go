@@ -33,11 +33,12 @@ type Step struct {
 	Beside []string   // steps that run, and write to the same file
 	Notes  []job.Note // from restoring its outputs
 
-	Command  string      // equal for steps that only their order tells apart
-	Called   bool        // in an earlier run
-	Begun    bool        // its program has run in one
-	Before   job.Program // as Record.Program was then
-	BeforeID string      // and Record.DirID
+	Command   string      // equal for steps that only their order tells apart
+	Forgotten bool        // lam itself has removed it
+	Called    bool        // in an earlier run
+	Begun     bool        // its program has run in one
+	Before    job.Program // as Record.Program was then
+	BeforeID  string      // and Record.DirID
 }
 
 // RecordName is the file of a Record.
@@ -101,6 +102,9 @@ func (s *Step) SetCluster(cluster bool) error {
 // Newest returns the epochs that have a committed image and a mark, the newest first.
 func (s *Step) Newest() ([]job.Epoch, error) {
 	d, err := s.Images()
+	if s.Record.Cluster && errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -115,6 +119,21 @@ func (s *Step) Newest() ([]job.Epoch, error) {
 		}
 	}
 	return out, nil
+}
+
+// LostImages reports whether the program had a checkpoint, and somebody else has removed all that it had. lam notes
+// the epochs that it removes itself.
+func (s *Step) LostImages() bool {
+	if newest, err := s.Newest(); err != nil || len(newest) > 0 || len(s.Record.Marks) == 0 {
+		return false
+	}
+	d, err := s.Images()
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	defer d.Close()
+	next, err := d.Next()
+	return err == nil && next <= slices.Max(slices.Collect(maps.Keys(s.Record.Marks)))
 }
 
 // Keep removes all images but the newest n, and their marks.
@@ -156,6 +175,7 @@ func (s *Step) Ended(ctx context.Context, status uint32, at Mark) error {
 
 // Forget removes the step, and the directory of its job when no other step is left.
 func (s *Step) Forget(ctx context.Context) error {
+	s.Forgotten = true
 	return s.Ledger.Locked(ctx, func() error {
 		if err := s.Record.RemoveJournals(); err != nil { // Sweep tries again
 			return errors.Join(err, s.Record.RemoveTemp(), s.Keep(0), s.Save())

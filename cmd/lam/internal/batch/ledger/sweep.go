@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -47,12 +48,12 @@ func Sweep(ctx context.Context, dir string, s system.System) error {
 		_ = errors.Join(os.RemoveAll(stamp), os.Mkdir(stamp, 0o700)) // without it, sweeps are only more frequent
 	}
 	rand.Shuffle(len(jobs), func(i, j int) { jobs[i], jobs[j] = jobs[j], jobs[i] })
-	stay := 0
+	stay, begin := 0, time.Now()
 	for _, j := range jobs[:min(len(jobs), sweepMost)] {
-		done, jobErr := finished(ctx, dir, j.Name(), s)
-		if done {
-			jobErr = removeJob(filepath.Join(dir, j.Name()))
+		if time.Since(begin) > system.AskLimit { // a server is silent
+			return err
 		}
+		done, jobErr := sweepJob(ctx, dir, j.Name(), s)
 		if err = errors.Join(err, jobErr); !done || jobErr != nil {
 			stay++
 		}
@@ -63,8 +64,8 @@ func Sweep(ctx context.Context, dir string, s system.System) error {
 	return err
 }
 
-// finished reports whether dir/id is the directory of a job that nobody needs any more.
-func finished(ctx context.Context, dir, id string, s system.System) (bool, error) {
+// sweepJob removes dir/id if that is the directory of a job that nobody needs any more.
+func sweepJob(ctx context.Context, dir, id string, s system.System) (bool, error) {
 	steps, err := listJob(dir, id)
 	if len(steps) == 0 || slices.ContainsFunc(steps, func(one Stored) bool {
 		f := one.Record.Failure
@@ -73,11 +74,17 @@ func finished(ctx context.Context, dir, id string, s system.System) (bool, error
 	}) {
 		return false, err
 	}
-	var c Calls
-	if err := ReadJSON(filepath.Join(dir, id, CallsName), &c); err != nil {
+	c := Contents{Dir: filepath.Join(dir, id), Steps: steps}
+	if err := cmp.Or(checkVersions(c.Dir), ReadJSON(filepath.Join(c.Dir, CallsName), &c.Calls)); err != nil {
 		return false, err
 	}
-	return s.Over(ctx, id) && (c.Heir == "" || s.Over(ctx, c.Heir)), nil
+	if _, err := c.CheckEnded(ctx, s); err != nil { // a first look, as a living job may hold its lock for minutes
+		return false, nil //nolint:nilerr // the job stays
+	}
+	if err = c.Remove(ctx, s, false); errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrTakenOver) || errors.As(err, &AliveError{}) {
+		return false, nil // another sweep or a resume came first
+	}
+	return true, err
 }
 
 // removeIfUnused removes the directory of all jobs if none is left in it.

@@ -20,7 +20,10 @@ type busy struct {
 	questions int
 }
 
-func (b *busy) Over(context.Context, string) bool { b.questions++; return false }
+func (b *busy) Query(context.Context, system.Identity) (system.Status, error) {
+	b.questions++
+	return system.Status{}, nil
+}
 
 func TestTasksOfAnArrayShareOneSweep(t *testing.T) {
 	ctx, dir, queue := t.Context(), filepath.Join(t.TempDir(), "run[1]"), &busy{}
@@ -48,7 +51,13 @@ func TestTasksOfAnArrayShareOneSweep(t *testing.T) {
 // over is a batch system that knows of no job.
 type over struct{ system.System }
 
-func (over) Over(context.Context, string) bool { return true }
+func (over) Query(context.Context, system.Identity) (system.Status, error) {
+	return system.Status{Ended: true}, nil
+}
+
+func (over) Resuming(context.Context, system.Kind, string) ([]system.Identity, error) {
+	return nil, nil
+}
 
 // Only the checkpoint of a failure expires.
 func TestSweepOfFailedJobs(t *testing.T) {

@@ -188,6 +188,11 @@ func (g *Guard) LogWrites(ctx context.Context, files journal.Config) error {
 	return journal.LogWrites(files, replay.WriteLog(g.Step.Ledger.ReplayDir(), g.Step.Name))
 }
 
+// Recover continues the history after the job's directory was removed and made again.
+func (g *Guard) Recover(ctx context.Context) error {
+	return g.withHistory(ctx, (*replay.History).Recover)
+}
+
 // Observe records the files of the running program.
 func (g *Guard) Observe(ctx context.Context, limit time.Duration) {
 	maySkip := false

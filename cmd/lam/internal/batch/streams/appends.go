@@ -59,7 +59,7 @@ func openAppends(path string, log *os.File) *Appends {
 	for r := bytes.NewReader(data); binary.Read(r, binary.LittleEndian, &s) == nil && 0 <= s.At && s.At <= min(s.End, a.last().End); a.entries++ {
 		a.apply(s)
 	}
-	a.file, _ = os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600) // likewise, in the next run
+	a.file, _ = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600) // likewise, in the next run
 	return a
 }
 

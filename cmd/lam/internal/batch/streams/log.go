@@ -176,6 +176,11 @@ func (l *log) mark() (ledger.LogMark, error) {
 // keep brings the copy up to a mark, and completes that.
 func (l *log) keep(mark *ledger.Mark) error {
 	m, from := mark.Logs[l.number], l.state.Size
+	if sizeAt(l.copy) < l.copied && l.recopy() != nil {
+		if m.From = l.copied; !l.shared {
+			from = 0
+		}
+	}
 	if m.Size < from || l.sum(from) != l.state.Sum { // it was emptied or rewritten
 		m.From, from = l.copied, 0
 	}

@@ -93,6 +93,7 @@ func (t *Streams) Ended(m *ledger.Mark) error {
 func (t *Streams) Keep(ctx context.Context, m *ledger.Mark) error {
 	var err error
 	for _, l := range t.logs {
+		l.record.relink()
 		if t.Config.Sole { // a repeated script appends to the same file again
 			err = errors.Join(err, l.keep(m))
 		}

@@ -223,6 +223,7 @@ func (s stepOutputs) mark(c *ledger.Calls, f file, at int64) error {
 	if o.Run == l.Job.Run && o.Bytes > at {
 		return nil // another program has set a later mark
 	}
+	o.Copied = min(o.Copied, sizeAt(l.CopyOf(key))) // it may have been removed
 	if at > o.Copied {
 		if err := f.copyTo(l.CopyOf(key), o.Copied, at); err != nil {
 			return err

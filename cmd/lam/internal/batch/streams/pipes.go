@@ -265,7 +265,7 @@ func (s *spool) mark() (int64, error) {
 		return 0, s.unkept
 	}
 	_, err := s.take()
-	if err := errors.Join(err, s.write()); err != nil {
+	if err := errors.Join(err, relink(s.file), s.write()); err != nil {
 		return 0, err
 	}
 	s.marked = s.have

@@ -79,7 +79,7 @@ func (s *Settings) setDefaults(grace time.Duration, signals ...unix.Signal) {
 
 // job returns the job whose own ID is own. If shared is another ID, it works in the ledger of that one.
 func (d *detected) job(own, shared string) Job {
-	j := Job{ID: own, Run: d.session, Outputs: outputsOf(d.rules.Leader)}
+	j := Job{ID: own, Run: d.session, Identity: Identity{Kind: KindOther}, Outputs: outputsOf(d.rules.Leader)}
 	if named := d.getenv(JobVariable); named != "" {
 		j.Named = true
 		if shared = JobID(named); strings.HasPrefix(named, "slurm-") {

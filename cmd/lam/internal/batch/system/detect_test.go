@@ -51,8 +51,11 @@ func TestStrictGridEngine(t *testing.T) {
 	if o, err := g.Outlook(t.Context()); err != nil || o.Left.Round(time.Hour) != 24*time.Hour {
 		t.Errorf("outlook %+v, %v", o, err)
 	}
-	if j, _ := g.Job(t.Context()); j.ID != "job-7_2" || !g.Warns(unix.SIGALRM) || g.Warns(unix.SIGUSR2) || g.Over(t.Context(), "job-6") {
+	if j, _ := g.Job(t.Context()); j.ID != "job-7_2" || !g.Warns(unix.SIGALRM) || g.Warns(unix.SIGUSR2) {
 		t.Errorf("job %+v, signals %v", j, g.s.Signals)
+	}
+	if s, err := g.Query(t.Context(), ParseName("job-6")); s.Ended || err == nil {
+		t.Errorf("another job: %+v, %v", s, err)
 	}
 	if err := g.Requeue(t.Context(), false); !errors.Is(err, ErrResubmit) || g.Prepare(t.Context()) == nil {
 		t.Errorf("requeue: %v", err)

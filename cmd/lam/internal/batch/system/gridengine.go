@@ -84,20 +84,16 @@ func (g *gridEngine) warnings(ctx context.Context) []unix.Signal {
 	return signals
 }
 
-func (g *gridEngine) command(ctx context.Context, name string, args ...string) (string, error) {
-	return g.run(ctx, nil, locateIn(name, g.getenv("SGE_BINARY_PATH"), g.getenv("PATH"), g.getenv("SGE_O_PATH")), args...)
-}
-
 // name is the number of the job, and after sep that of its task.
 func (g *gridEngine) name(sep string) string {
 	return strings.TrimSuffix(g.getenv("JOB_ID")+sep+g.task, sep)
 }
 
 // Job implements System.
-func (g *gridEngine) Job(context.Context) (Job, error) {
+func (g *gridEngine) Job(ctx context.Context) (Job, error) {
 	j := g.job(JobID(g.name("_")), "")
 	j.Tags, j.Appends = []string{g.name(`\D+`)}, true
-	j.Sweeps = g.getenv("RESTARTED") == "0"
+	g.identify(ctx, &j)
 	return j, nil
 }
 
@@ -182,7 +178,6 @@ var (
 	gridDirective  = regexp.MustCompile(`(?m)^#\$[^#\n]*`)
 	gridQueueValue = regexp.MustCompile(`(?m)^\s+\w\w:\S+`)
 	gridLimit      = regexp.MustCompile(`\b[hs]_rt=([0-9:]+)`)
-	gridJobID      = regexp.MustCompile(`^job-([0-9]+)(_[0-9]+)?$`)
 )
 
 // shortestLimit returns the least h_rt or s_rt in text. Their form is [[DAYS:]HOURS:MINUTES:]SECONDS, where an
@@ -201,16 +196,6 @@ func shortestLimit(text string) time.Duration {
 		}
 	}
 	return shortest
-}
-
-// Over implements System. A task counts as over once its whole array is.
-func (g *gridEngine) Over(ctx context.Context, id string) bool {
-	m := gridJobID.FindStringSubmatch(id)
-	if m == nil || m[1] == g.getenv("JOB_ID") {
-		return false
-	}
-	text, err := g.command(ctx, "qstat", "-xml", "-j", m[1])
-	return err == nil && strings.Contains(text, "<unknown_jobs")
 }
 
 // Prepare implements System.

@@ -17,15 +17,15 @@ func TestPolledLimit(t *testing.T) {
 			key, value, _ := strings.Cut(v, "=")
 			env["SLURM_"+key] = value
 		}
-		return &Slurm{getenv: func(key string) string { return env[key] }, run: func(context.Context, []string, string, ...string) (string, error) {
+		return &Slurm{Client: &Client{getenv: func(key string) string { return env[key] }, run: func(context.Context, []string, string, ...string) (string, error) {
 			if config == "" {
 				return "", errors.New("no answer")
 			}
 			return config, nil
-		}}
+}}}}
 	}
 	underPBS := func(attributes string) System {
-		return &pbs{detected: detected{described: &described{
+		return &pbs{detected: detected{described: &described{Client: &Client{
 			getenv: func(string) string { return "" },
 			run: func(context.Context, []string, string, ...string) (string, error) {
 				return "    job_state = R\n" + attributes, nil

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -53,21 +52,6 @@ func detectPBS(_ context.Context, d *described) System {
 	return p
 }
 
-func (p *pbs) locate(name string) string {
-	conf := readAssignments(cmp.Or(p.getenv("PBS_CONF_FILE"), "/etc/pbs.conf"))
-	return locateIn(name, p.getenv("PATH"), p.getenv("PBS_O_PATH"), filepath.Join(conf["PBS_EXEC"], "bin"))
-}
-
-// attributes returns what the server knows of a job, with times in UTC.
-func (p *pbs) attributes(ctx context.Context, id string) (map[string]string, error) {
-	text, err := p.run(ctx, append(os.Environ(), "TZ=UTC"), p.locate("qstat"), "-f", id)
-	attrs := pbsAttributes(text)
-	if err == nil && attrs["job_state"] == "" {
-		err = fmt.Errorf("qstat -f %s shows no job_state", id)
-	}
-	return attrs, err
-}
-
 var pbsAttribute = regexp.MustCompile(`^    ([\w.-]+) = (.*)`)
 
 // pbsAttributes reads the output of `qstat -f`, which continues long values after a tab.
@@ -106,7 +90,9 @@ func (p *pbs) Job(ctx context.Context) (Job, error) {
 			j.outputKeys[o.Path] = "pbs:" + strings.ToLower(m[1][:1])
 		}
 	}
-	p.known = &j
+	if p.identify(ctx, &j); j.Unidentified == nil {
+		p.known = &j
+	}
 	return j, nil
 }
 
@@ -120,8 +106,10 @@ func (p *pbs) chain(ctx context.Context) (string, error) {
 		return "", err
 	}
 	// No job can depend on a subjob, whose output must not be delivered after ours.
-	if before := p.getenv(predecessorVariable); isSubjob(before) && !p.ended(ctx, before) {
-		return "", fmt.Errorf("job %s has not ended", before)
+	if before := p.getenv(predecessorVariable); isSubjob(before) {
+		if status, err := p.Query(ctx, PBSIdentity(before)); !status.Ended {
+			return "", cmp.Or(err, fmt.Errorf("job %s has not ended", before))
+		}
 	}
 	return JobID(p.getenv(chainVariable)), nil
 }
@@ -161,29 +149,4 @@ func pbsLeft(attrs map[string]string, started time.Time) (time.Duration, error) 
 		}
 	}
 	return limit - time.Since(started), nil
-}
-
-// pbsJobID matches what jobID makes of 12.server and 12[3].server.
-var pbsJobID = regexp.MustCompile(`^job-([0-9]+)(?:_([0-9]+)_?)?(\..*)?$`)
-
-// Over implements System. It knows only jobs of this job's server.
-func (p *pbs) Over(ctx context.Context, id string) bool {
-	m, own := pbsJobID.FindStringSubmatch(id), pbsJobID.FindStringSubmatch(JobID(p.id))
-	if m == nil || own == nil || m[3] != own[3] {
-		return false
-	}
-	if m[2] != "" {
-		m[1] += "[" + m[2] + "]"
-	}
-	return p.ended(ctx, m[1]+m[3])
-}
-
-var pbsGone = regexp.MustCompile(`Unknown Job Id|Job has finished`)
-
-func (p *pbs) ended(ctx context.Context, id string) bool {
-	attrs, err := p.attributes(ctx, id)
-	if err != nil {
-		return pbsGone.MatchString(err.Error())
-	}
-	return slices.Contains([]string{"F", "X", "C"}, attrs["job_state"])
 }

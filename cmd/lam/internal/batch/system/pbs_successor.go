@@ -26,7 +26,7 @@ func (p *pbs) Prepare(ctx context.Context) error {
 }
 
 // Once calls submit unless this run of j has a successor already, and records the job ID that it returns.
-type Once func(ctx context.Context, j Job, submit func() (id string, err error)) error
+type Once func(ctx context.Context, j Job, submit func(ledger string) (id string, err error)) error
 
 // ShareSuccessor has concurrent calls of lam in one script share the job that continues theirs, where s submits one.
 func ShareSuccessor(s System, once Once) {
@@ -41,7 +41,7 @@ func (p *pbs) Requeue(ctx context.Context, _ bool) error {
 	if err != nil {
 		return err
 	}
-	return p.once(ctx, j, func() (string, error) {
+	return p.once(ctx, j, func(ledger string) (string, error) {
 		attrs, err := p.attributes(ctx, p.id)
 		if err != nil {
 			return "", err
@@ -49,7 +49,7 @@ func (p *pbs) Requeue(ctx context.Context, _ bool) error {
 		if left, err := pbsLeft(attrs, p.started); (len(p.terminated) > 0 || attrs["job_state"] != "R") && (err != nil || left > 0) {
 			return "", ErrResubmit
 		}
-		return p.submit(ctx, attrs, j.ID)
+		return p.submit(ctx, attrs, ledger)
 	})
 }
 

@@ -19,19 +19,19 @@ func clientVariables() []string {
 // values, also in a step that does not inherit them (--export).
 func ScriptVariables() []string { return append(clientVariables(), JobVariable) }
 
-// control runs scontrol.
-func (s *Slurm) control(ctx context.Context, args ...string) (string, error) {
-	return s.run(ctx, s.clientEnv(), Locate("scontrol", s.getenv), args...)
+// Control runs scontrol.
+func (c *Client) Control(ctx context.Context, args ...string) (string, error) {
+	return c.run(ctx, c.clientEnv(), Locate("scontrol", c.getenv), args...)
 }
 
 // clientEnv has Slurm's commands act on the job's own cluster, without the user's default options. It asks
 // for times in one format and in UTC, so that daylight saving time does not matter.
-func (s *Slurm) clientEnv() []string {
+func (c *Client) clientEnv() []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
-		return strings.HasPrefix(v, "SLURM_CLUSTERS=") || strings.HasPrefix(v, "SCONTROL_") || strings.HasPrefix(v, "SCANCEL_")
+		return strings.HasPrefix(v, "SLURM_CLUSTERS=") || strings.HasPrefix(v, "SCONTROL_") || strings.HasPrefix(v, "SCANCEL_") || strings.HasPrefix(v, "SQUEUE_")
 	})
 	for _, key := range clientVariables() {
-		if value := s.getenv(key); value != "" {
+		if value := c.getenv(key); value != "" {
 			env = append(env, key+"="+value)
 		}
 	}

@@ -68,12 +68,13 @@ func TestEarlyStartSkipsNoProlog(t *testing.T) {
 		{"Prolog[0] = /etc/p\nPrologFlags = (null)", "1-4", false},
 	} {
 		early := false
-		s := &Slurm{getenv: func(string) string { return "" }, run: func(_ context.Context, _ []string, _ string, args ...string) (string, error) {
+		s := &Slurm{Client: &Client{getenv: func(string) string { return "" }, run: func(_ context.Context, _ []string, _ string, args ...string) (string, error) {
 			if early = early || args[0] == "update"; args[1] == "config" {
 				return c.config, nil
 			}
 			return "JobState=RUNNING EndTime=Unknown NumNodes=" + c.nodes, nil
-		}}
+		}}}
+
 		if err := s.Requeue(t.Context(), false); err != nil || early != c.early {
 			t.Errorf("%+v: early start: %v, %v", c, early, err)
 		}

@@ -34,11 +34,10 @@ type Settings struct {
 
 // described is a job of the batch system that Settings describe.
 type described struct {
+	*Client
 	s       Settings
-	getenv  func(string) string
 	session string // names the run
 	began   time.Time
-	run     asker
 }
 
 // describe returns the job of the batch system that s describes, or of none. Its
@@ -53,7 +52,7 @@ func describe(s Settings, getenv func(string) string) (*described, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &described{s: s, getenv: getenv, session: session, began: time.Now(), run: ask}, nil
+	return &described{Client: NewClient(getenv), s: s, session: session, began: time.Now()}, nil
 }
 
 // JobVariable names the job whose programs a new job goes on with, by its ID.
@@ -86,8 +85,16 @@ func JobVariables() [][2]string {
 
 // Job implements System. Batch systems begin a session for each run of a job's
 // script, which names the run.
-func (d *described) Job(context.Context) (Job, error) {
-	j := Job{Run: d.session}
+func (d *described) Job(ctx context.Context) (Job, error) {
+	j := d.unidentifiedJob()
+	if j.Identity.Kind = KindOther; j.ID != "" && !j.Named { // else the next run may be a job that nobody records
+		d.identify(ctx, &j)
+	}
+	return j, nil
+}
+
+func (d *described) unidentifiedJob() Job {
+	j := Job{Run: d.session, Named: d.getenv(JobVariable) != ""}
 	if sid, err := unix.Getsid(0); err == nil { // the script's shell, if it lives
 		j.Outputs = outputsOf(sid)
 	}
@@ -100,10 +107,10 @@ func (d *described) Job(context.Context) (Job, error) {
 		if task := d.getenv(v[1]); v[1] != "" && task != "" && task != "undefined" && task != "0" {
 			j.ID += "_" + FileName(task)
 		}
-		return inherit(j, d.getenv), nil
+		return inherit(j, d.getenv)
 	}
 	j.Run += " " + strconv.Itoa(os.Getpid()) // every call is a run of its own
-	return j, nil
+	return j
 }
 
 // JobID makes a Job.ID of a job's number or name.
@@ -140,7 +147,7 @@ func (d *described) Outlook(ctx context.Context) (Outlook, error) {
 		o.Left = whole - time.Since(d.began)
 		return o, nil
 	}
-	if j, err := d.Job(ctx); err == nil && j.ID == "" {
+	if d.unidentifiedJob().ID == "" {
 		return o, nil // the command may come from a site's settings, which are for jobs
 	}
 	text, err := d.run(ctx, nil, "/bin/sh", "-c", d.s.TimeLeft)
@@ -159,15 +166,12 @@ func (d *described) Warns(s unix.Signal) bool { return slices.Contains(d.s.Signa
 // ErrNoRequeue says that no command is known that has the job run again.
 var ErrNoRequeue = errors.New("nobody told how the job is run again (--requeue): if the batch system does not do so by itself, submit it again")
 
-// Over implements System: there is no way to ask.
-func (d *described) Over(context.Context, string) bool { return false }
-
 // ErrNoJob is the answer where there is no job that could be run again.
 var ErrNoJob = errors.New("the same command goes on from there")
 
 // Requeue implements System.
 func (d *described) Requeue(ctx context.Context, _ bool) error {
-	if j, err := d.Job(ctx); err == nil && j.ID == "" {
+	if d.unidentifiedJob().ID == "" {
 		return ErrNoJob
 	}
 	if d.s.Requeue == "" {

@@ -21,8 +21,7 @@ import (
 // Slurm is a job of Slurm, from the variables that it gives to batch scripts and
 // by its command scontrol.
 type Slurm struct {
-	getenv func(string) string
-	run    asker
+	*Client
 	config string        // once it is known
 	grace  time.Duration // KillWait, once it is known
 	until  string        // end of the grace period after a preemption, as Slurm has it
@@ -35,7 +34,7 @@ type Slurm struct {
 // NewSlurm returns the job of Slurm that the environment names; ok is false
 // outside of one.
 func NewSlurm(getenv func(string) string) (_ *Slurm, ok bool) {
-	return &Slurm{getenv: getenv, run: ask}, getenv("SLURM_JOB_ID") != ""
+	return &Slurm{Client: NewClient(getenv)}, getenv("SLURM_JOB_ID") != ""
 }
 
 // asker runs a command of the batch system and returns what it prints. A nil env is
@@ -69,15 +68,6 @@ func (s *Slurm) restarts() int {
 	return n
 }
 
-// prefix is what the names of jobs of this cluster begin with: several may share the
-// directories of their users.
-func (s *Slurm) prefix() string {
-	if c := s.getenv("SLURM_CLUSTER_NAME"); c != "" {
-		return "slurm-" + FileName(c) + "-"
-	}
-	return "slurm-"
-}
-
 // ID is what the commands of Slurm know the job by. For a task of an array that is ARRAY_TASK,
 // because the number of the array stands for all tasks and is also the job ID of one
 // of them.
@@ -97,7 +87,7 @@ func (s *Slurm) Home() string { return s.getenv("SLURM_SUBMIT_DIR") }
 // Expected errors: ErrSaved, when the job is to be run again already, and this run is
 // about to end.
 func (s *Slurm) Job(ctx context.Context) (Job, error) {
-	j := Job{ID: s.prefix() + s.ID(), Number: s.ID()}
+	j := Job{ID: slurmJobID(s.getenv("SLURM_CLUSTER_NAME"), s.ID()), Number: s.ID()}
 	r, err := s.record(ctx)
 	if err != nil {
 		return j, err
@@ -105,17 +95,40 @@ func (s *Slurm) Job(ctx context.Context) (Job, error) {
 	if n, err := strconv.Atoi(r["Restarts"]); err == nil && n > s.restarts() {
 		return j, ErrSaved
 	}
-	if j.Appends, err = s.appends(ctx); err != nil && Continues(s.getenv) { // a first run removes nothing
+	j.First = s.restarts() == 0
+	if err := s.identify(ctx, &j, r); err != nil {
+		return j, err
+	}
+	if j.Appends, err = s.appends(ctx); err != nil {
 		return j, err
 	}
 	j.Tags = []string{strings.Replace(s.ID(), "_", `\D+0*`, 1)}
 	if own := s.getenv("SLURM_JOB_ID"); own != s.getenv("SLURM_ARRAY_JOB_ID") {
 		j.Tags = append(j.Tags, own)
 	}
-	j.First = s.restarts() == 0
 	j.Run = fmt.Sprintf("%s %d %s", s.ID(), s.restarts(), r["StartTime"])
 	j.Outputs = []Output{{r["StdOut"], true}, {r["StdErr"], true}}
+	j.Named = s.getenv(JobVariable) == j.ID // it resumes an earlier job with its number
 	return inherit(j, s.getenv), nil
+}
+
+// identify sets the identity of a job with the record r. In a federation the job is named after its origin.
+func (s *Slurm) identify(ctx context.Context, j *Job, r map[string]string) error {
+	config, err := s.Config(ctx)
+	if err != nil {
+		return err
+	}
+	id := Identity{Kind: KindSlurm, Cluster: FileName(s.getenv("SLURM_CLUSTER_NAME")), Server: slurmServer(config), Number: s.ID()}
+	if id.Submitted = r["SubmitTime"]; slurmSession.MatchString(r["AllocNode:Sid"]) {
+		id.Origin = r["AllocNode:Sid"] + ":" + setting(config, "StateSaveLocation")
+	}
+	members, err := s.federate(ctx, &id, nil)
+	if j.Identity, j.ID = id, slurmJobID(id.Cluster, id.Number); !j.First {
+		for _, name := range members {
+			j.Aliases = append(j.Aliases, slurmJobID(name, id.Number))
+		}
+	}
+	return err
 }
 
 var fileAppend = regexp.MustCompile(`(?mi)^JobFileAppend *= *(1|yes)`)
@@ -141,11 +154,19 @@ func ScriptOutputs(getenv func(string) string) []Output {
 
 // record returns what Slurm knows of the job.
 func (s *Slurm) record(ctx context.Context) (map[string]string, error) {
-	text, err := s.control(ctx, "show", "job", s.ID())
+	text, err := s.Control(ctx, showJob(s.ID())...)
 	if err != nil {
 		return nil, err
 	}
-	return jobRecord(text, s.getenv("SLURM_JOB_NAME")), nil
+	r := jobRecord(text, s.getenv("SLURM_JOB_NAME"))
+	// A sibling in a federation shows a requeue as a cancellation. Only the origin counts it.
+	if origin := r["FedOrigin"]; differ(origin, s.getenv("SLURM_CLUSTER_NAME")) && r["JobState"] != "RUNNING" {
+		if text, err = s.Control(ctx, append([]string{"--clusters=" + origin}, showJob(s.ID())...)...); err != nil {
+			return nil, err
+		}
+		r["Restarts"] = jobRecord(text, s.getenv("SLURM_JOB_NAME"))["Restarts"]
+	}
+	return r, nil
 }
 
 // Nodes lists the nodes that the job has now, as Slurm writes lists: those that died are not
@@ -160,7 +181,7 @@ func (s *Slurm) Nodes(ctx context.Context) (string, error) {
 // Config returns the output of "scontrol show config". It asks until it has had an answer.
 func (s *Slurm) Config(ctx context.Context) (_ string, err error) {
 	if s.config == "" {
-		s.config, err = s.control(ctx, "show", "config")
+		s.config, err = s.Control(ctx, "show", "config")
 	}
 	return s.config, err
 }
@@ -172,7 +193,7 @@ func (s *Slurm) Prepare(ctx context.Context) error {
 	if err != nil || r["Requeue"] != "0" {
 		return err
 	}
-	_, err = s.control(ctx, "update", "JobId="+s.ID(), "Requeue=1")
+	_, err = s.Control(ctx, "update", "JobId="+s.ID(), "Requeue=1")
 	config, _ := s.Config(ctx) // without it, the cause is not known
 	s.overrode = err == nil && requeuesByDefault.MatchString(config)
 	return err
@@ -217,7 +238,7 @@ var noKill = regexp.MustCompile(`(?m)^#SBATCH\s(.*\s)?(--no-kill|-k)(\s|$)`)
 // variables report this. Only the script shows it, and the script does not include options from the command
 // line of sbatch.
 func (s *Slurm) EndsWithNode(ctx context.Context) bool {
-	text, err := s.control(ctx, "write", "batch_script", s.getenv("SLURM_JOB_ID"), "-")
+	text, err := s.Control(ctx, "write", "batch_script", s.getenv("SLURM_JOB_ID"), "-")
 	return s.getenv("SBATCH_NO_KILL") == "" && (err != nil || !noKill.MatchString(text))
 }
 
@@ -226,13 +247,8 @@ func (s *Slurm) Warns(unix.Signal) bool { return false }
 
 // killWait reads the seconds between SIGTERM and SIGKILL. Source: slurm.conf(5).
 func killWait(config string) time.Duration {
-	for line := range strings.Lines(config) {
-		if k, v, ok := strings.Cut(line, "="); ok && strings.TrimSpace(k) == "KillWait" {
-			n, err := strconv.Atoi(strings.Fields(v + " x")[0])
-			if err == nil {
-				return time.Duration(n) * time.Second
-			}
-		}
+	if n, err := strconv.Atoi(strings.Fields(setting(config, "KillWait") + " x")[0]); err == nil {
+		return time.Duration(n) * time.Second
 	}
 	return 30 * time.Second // Slurm's own default
 }
@@ -318,31 +334,6 @@ func slurmDuration(text string) (time.Duration, error) {
 	return time.Duration(total) * time.Second, nil
 }
 
-// jobNumber is that of a job, or of a task of an array.
-var jobNumber = regexp.MustCompile(`^[0-9]+(_[0-9]+)?$`)
-
-// Over implements System. Slurm forgets jobs some minutes after their end.
-func (s *Slurm) Over(ctx context.Context, id string) bool {
-	number, ok := strings.CutPrefix(id, s.prefix())
-	if !ok || !jobNumber.MatchString(number) {
-		return false // another cluster's
-	}
-	text, err := s.control(ctx, "show", "job", number)
-	if err != nil {
-		return strings.Contains(err.Error(), "Invalid job id")
-	}
-	return SlurmEnded(jobRecord(text, "")["JobState"])
-}
-
-// SlurmEnded reports whether a job in that state is over for good.
-func SlurmEnded(state string) bool {
-	switch state {
-	case "COMPLETED", "FAILED", "CANCELLED", "TIMEOUT", "PREEMPTED", "NODE_FAIL", "OUT_OF_MEMORY", "BOOT_FAIL", "DEADLINE":
-		return true
-	}
-	return false
-}
-
 // Requeue implements System.
 func (s *Slurm) Requeue(ctx context.Context, elsewhere bool) error {
 	id := s.ID()
@@ -351,7 +342,7 @@ func (s *Slurm) Requeue(ctx context.Context, elsewhere bool) error {
 	} else if err == nil && o.Fate == Returning {
 		return s.settle(ctx, id, elsewhere)
 	}
-	_, err := s.control(ctx, "requeue", id)
+	_, err := s.Control(ctx, "requeue", id)
 	if err == nil || s.returns(ctx) {
 		return s.settle(ctx, id, elsewhere)
 	}
@@ -385,7 +376,7 @@ func (s *Slurm) settle(ctx context.Context, id string, elsewhere bool) error {
 	s.requestNodeCount(ctx, id)
 	if !s.wouldSkipProlog(ctx) {
 		start := fmt.Sprintf("StartTime=now+%d", int(s.grace.Seconds())+spare)
-		_, _ = s.control(ctx, "update", "JobId="+id, start) //nolint:errcheck // else it waits longer
+		_, _ = s.Control(ctx, "update", "JobId="+id, start) //nolint:errcheck // else it waits longer
 	}
 	node := s.getenv("SLURMD_NODENAME")
 	if !elsewhere || node == "" {
@@ -398,7 +389,7 @@ func (s *Slurm) settle(ctx context.Context, id string, elsewhere bool) error {
 	if known := r["ExcNodeList"]; known != "" && known != "(null)" {
 		node = known + "," + node
 	}
-	_, err = s.control(ctx, "update", "JobId="+id, "ExcNodeList="+node)
+	_, err = s.Control(ctx, "update", "JobId="+id, "ExcNodeList="+node)
 	return err
 }
 

@@ -21,7 +21,7 @@ func (s *Slurm) KeepShape(first Shape) { s.first = first }
 // nodes can share the work, so a range stays until Slurm has exceeded the first count.
 func (s *Slurm) requestNodeCount(ctx context.Context, id string) {
 	if n := s.first.Nodes; n == 1 || n > 0 && s.Shape().Nodes > n {
-		_, _ = s.control(ctx, "update", "JobId="+id, fmt.Sprintf("NumNodes=%d-%d", n, n)) // else the next run makes do
+		_, _ = s.Control(ctx, "update", "JobId="+id, fmt.Sprintf("NumNodes=%d-%d", n, n)) // else the next run makes do
 	}
 }
 
@@ -36,9 +36,9 @@ func (s *Slurm) RequestFeatures(ctx context.Context) {
 	if s.first.First == "" {
 		return
 	}
-	node, _ := s.control(ctx, "show", "node", s.first.First) // without an answer nothing matches
-	record, _ := s.control(ctx, "show", "job", s.ID())
+	node, _ := s.Control(ctx, "show", "node", s.first.First) // without an answer nothing matches
+	record, _ := s.Control(ctx, "show", "job", s.ID())
 	if m := activeFeatures.FindStringSubmatch(node); m != nil && simpleConstraint.MatchString(record) {
-		_, _ = s.control(ctx, "update", "JobId="+s.ID(), "Features="+strings.ReplaceAll(m[1], ",", "&")) // else nodes are tried in turn
+		_, _ = s.Control(ctx, "update", "JobId="+s.ID(), "Features="+strings.ReplaceAll(m[1], ",", "&")) // else nodes are tried in turn
 	}
 }

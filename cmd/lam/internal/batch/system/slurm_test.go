@@ -44,15 +44,16 @@ func TestSlurmOutlook(t *testing.T) {
 // one that was preempted, but it ends early.
 func TestCancelledInGrace(t *testing.T) {
 	const record = " Reason=None RunTime=00:00:06 StartTime=2026-12-18T17:42:09 PreemptTime=2026-12-18T17:42:11 "
-	s := &Slurm{getenv: func(string) string { return "" }, run: func(context.Context, []string, string, ...string) (string, error) {
+	s := &Slurm{Client: &Client{getenv: func(string) string { return "" }, run: func(context.Context, []string, string, ...string) (string, error) {
 		return "JobState=RUNNING" + record + "EndTime=Unknown", nil
-	}}
+	}}}
+
 	if o, err := s.Outlook(t.Context()); err != nil || o.Fate != Ending || o.Left != 0 || s.until != "" {
 		t.Errorf("%+v %v: a job without a limit has no time left, either", o, err)
 	}
 	for end, want := range map[string]Fate{"2026-12-18T17:42:15": Cancelled, "2026-12-18T17:42:31": Ending, "2026-12-18T17:42:33": Ending} {
 		said := ""
-		s := &Slurm{getenv: func(string) string { return "" }, run: func(context.Context, []string, string, ...string) (string, error) { return said, nil }}
+		s := &Slurm{Client: &Client{getenv: func(string) string { return "" }, run: func(context.Context, []string, string, ...string) (string, error) { return said, nil }}}
 		for _, now := range []struct {
 			state string
 			fate  Fate
@@ -102,7 +103,7 @@ func TestRequeue(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var did []string
 			env := map[string]string{"SLURM_JOB_ID": "7", "SLURM_ARRAY_JOB_ID": "7", "SLURM_ARRAY_TASK_ID": "3"}
-			s := &Slurm{getenv: func(k string) string { return env[k] }}
+			s := &Slurm{Client: NewClient(func(k string) string { return env[k] })}
 			s.run = func(_ context.Context, _ []string, name string, args ...string) (string, error) {
 				restarts := "0"
 				if slices.Contains(did, "requeue") {

@@ -26,13 +26,17 @@ type Job struct {
 	// is then that of the other one.
 	Heir   string
 	Number string // by which users of Slurm know it; "" elsewhere
-	Named  bool   // JobVariable is set, in a Chained job
+	Named  bool   // JobVariable has chosen ID; under Slurm only if it is no Heir
 	// Outputs are the files that the batch system opens for the script. They may be
 	// empty when the next run begins, whatever the flags of the descriptor say.
 	Outputs []Output
 	// Appends says that the batch system never empties them, so that jobs can share one.
 	Appends bool
 	Tags    []string // a file with one of these patterns in its name belongs to this job alone
+
+	Identity     Identity // of the job itself, also if it is an Heir
+	Unidentified error    // why Identity is incomplete
+	Aliases      []string // IDs that releases up to 2683f688 gave it on the clusters of its federation
 
 	Chained    bool              // an Heir that works under ID even if all programs there have ended
 	Successor  bool              // submitted by the run before
@@ -72,6 +76,7 @@ const Unlimited = time.Duration(1<<63 - 1)
 
 // System is a batch system, as seen from within one of its jobs.
 type System interface {
+	Querier
 	// Home is the directory that the job was submitted from; "" when not known.
 	Home() string
 	Job(ctx context.Context) (Job, error)
@@ -83,9 +88,6 @@ type System interface {
 	// Warns reports whether s alone says that the run is about to end, for batch
 	// systems that cannot be asked.
 	Warns(s unix.Signal) bool
-	// Over reports whether the job of that ID, as Job gives them, is known to be over
-	// for good.
-	Over(ctx context.Context, id string) bool
 	// Requeue has the job run again, and soon. That ends the run under way, or the
 	// run ends with the caller. With elsewhere, the next run is to be on another
 	// node, as far as the batch system can be told.

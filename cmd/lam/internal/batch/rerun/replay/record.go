@@ -2,6 +2,7 @@ package replay
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"os"
@@ -237,4 +238,20 @@ func (h *History) Suspend(ctx context.Context, resumable, signalled bool) error 
 	h.copyLatest(ctx, suspendBudget, copyBudget+suspendBudget)
 	h.lockUncopied()
 	return nil
+}
+
+// Recover continues a history that was removed and put back from memory. The program's log of writes is lost, and
+// so are the larger copies.
+func (h *History) Recover(ctx context.Context) error {
+	if !h.is(h.call.Step, running) {
+		return errors.New("the history of its files is lost")
+	}
+	for _, f := range h.files {
+		for i, v := range f.Versions {
+			if _, err := os.Stat(h.copyPath(v.Sum)); err != nil {
+				f.Versions[i].Sum = ""
+			}
+		}
+	}
+	return h.WithoutLog(ctx)
 }
