@@ -31,6 +31,7 @@ store() { RUN=1 $1 lam batch --files-exempt 'gate*' bash -c "$job" & await '[ -e
 		"after a failure":       {`store >out; echo 'exit 3' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "3\nfirst 3\nsecond\n"},
 		"at its limit":          {`RUN=1 run --lam-max-time 2s >out; echo $?; : >$G; run --lam-max-time 1m >out; cat out`, "75\nfirst 1\nsecond\n"},
 		"removed while stored":  {`store >out; rm -r .lam; : >$G; run; echo $?; run; echo $?; RUN=2 run --start-afresh; RUN=3 run`, "65\n65\nfirst 2\nsecond\nfirst 3\nsecond\n"},
+		"git clean":             {`git init -q ..; store >out; git -C .. clean -qxfd -e state -e err; : >$G; run; echo $?; RUN=2 run --start-afresh`, "65\nfirst 2\nsecond\n"},
 		"images removed":        {`store >out; rm -r .lam/*/*/[0-9]*; : >$G; run; echo $?; RUN=2 run --start-afresh; echo $?`, "65\nfirst 2\nsecond\n0\n"},
 		"cleaned":               {`store >out; lam clean --remove --ended no-job >&2; : >$G; RUN=2 run`, "first 2\nsecond\n"},
 		"removed while running": {`tidied >out; : >$G; run >out; cat out`, "first 1\nsecond\n"},
@@ -55,6 +56,7 @@ setsid bash -c "trap : TERM; $line" >out & await '[ -e waits ]'; kill -- -$!; wa
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			cmd := exec.CommandContext(ctx, "bash", "-c", "PATH=$0:$PATH; exec 2>err; "+prelude+c[0], bin)
+			cmd.Env = append(os.Environ(), "LAM_BATCH_INDEX="+t.TempDir())
 			cmd.Dir, cmd.WaitDelay = t.TempDir(), time.Second
 			if out, err := cmd.Output(); err != nil || string(out) != c[1] {
 				said, _ := os.ReadFile(cmd.Dir + "/err")

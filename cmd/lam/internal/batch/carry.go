@@ -95,7 +95,7 @@ func (c *carrier) ready(ctx context.Context) (err error) {
 		if c.step, err = c.find(ctx, c.space); err != nil {
 			return err
 		}
-	} else if err := c.checkVanished(ctx); err != nil {
+	} else if err := (evidence{c}).checkVanished(ctx); err != nil {
 		return err
 	}
 	c.space.Step, c.guard = c.step, c.newGuard()

@@ -107,7 +107,7 @@ func (d *driver) await(ctx context.Context) machine.Event {
 	case <-d.watched.boundaries:
 		return machine.StepBegan{}
 	case <-d.removals:
-		if d.saver.done == nil && d.repair(ctx) {
+		if d.saver.done == nil && d.saver.repair(ctx) {
 			return machine.Requested{}
 		}
 		return machine.Tick{}

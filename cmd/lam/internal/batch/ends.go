@@ -51,7 +51,7 @@ func (d *driver) stop(ctx context.Context, early bool) (e machine.Stopped, err e
 // finish records the end of a program that has ended by itself.
 func (d *driver) finish(ctx context.Context, a machine.Finish) error {
 	d.room.stop()
-	d.repair(ctx)
+	d.saver.repair(ctx)
 	if p, ok := d.program.(Scratcher); ok {
 		d.space.RecordResults(ctx, p.CreatedScratch)
 	}

@@ -25,7 +25,7 @@ func (c *carrier) keepStart(ctx context.Context, policy job.FilePolicy, files jo
 		host.GitIgnore(dir)
 	}
 	c.streams.Declare(0)
-	defer c.signJournals(places) // once the record is saved
+	defer evidence{c}.sign(places) // once the record is saved
 	return errors.Join(c.guard.LogWrites(ctx, files), c.step.Save())
 }
 

@@ -26,6 +26,10 @@ type Witness interface {
 	Began(step *ledger.Step) bool
 	// Unfinished reports whether the ledger that the heir j names should have a program to continue.
 	Unfinished(j system.Job, dir string) bool
+	// Sign makes an empty file of a name, for a program outside of any job. It returns the path; "" after a failure.
+	Sign(name string) string
+	// Signed reports whether that file exists.
+	Signed(name string) bool
 }
 
 func vanishedError(dir string) error {
@@ -52,8 +56,11 @@ func (cfg *Config) checkInherited(j system.Job) error {
 	return refuseVanished(dir)
 }
 
+// evidence leaves and reads the traces that a step has outside of its ledger.
+type evidence struct{ *carrier }
+
 // checkVanished refuses a step whose record or images are gone. With Afresh it prepares a new start instead.
-func (c *carrier) checkVanished(ctx context.Context) error {
+func (c evidence) checkVanished(ctx context.Context) error {
 	s, r := c.step, &c.step.Record
 	if r.Status != nil || r.Late != nil || c.rules.HasSandbox() {
 		return nil
@@ -62,7 +69,7 @@ func (c *carrier) checkVanished(ctx context.Context) error {
 	recorded, lost := host.HasBytes(s.RecordFile()), s.LostImages()
 	if !recorded {
 		orphans = c.findJournals()
-		lost = len(orphans) > 0 || c.Witness != nil && c.Witness.Began(s)
+		lost = len(orphans) > 0 || c.Witness != nil && (c.Witness.Began(s) || s.Ledger.Job.ID == "" && c.Witness.Signed(c.signature()))
 	}
 	switch {
 	case !lost:
@@ -78,6 +85,9 @@ func (c *carrier) checkVanished(ctx context.Context) error {
 	if left, _ := os.ReadDir(s.Dir); len(left) == 1 { // only the lock, which would be in the way of a backup
 		_ = s.Forget(ctx) //nolint:errcheck // the refusal matters
 	}
+	if s.Ledger.Job.ID == "" {
+		c.Shell = nil // no batch script is to be ended
+	}
 	s.NoteNotRequeued(vanishedError(s.Dir).Error())
 	_, c.step = s.Close(), nil // the witnesses stay as they are
 	return err
@@ -85,7 +95,7 @@ func (c *carrier) checkVanished(ctx context.Context) error {
 
 // signature names the file by which a journal says whose it is. Journals lie beside the working directory, so they
 // outlast its tidying, and bear witness also without a list of jobs.
-func (c *carrier) signature() string {
+func (c evidence) signature() string {
 	j := &c.step.Ledger.Job
 	owner := j.Identity.Origin
 	if j.ID == "" || j.Named {
@@ -96,14 +106,18 @@ func (c *carrier) signature() string {
 	return fmt.Sprintf(".step-%.8x", sha256.Sum256([]byte(system.PlainName(c.step.Ledger.Dir)+"/"+c.step.Name+"\x00"+owner)))
 }
 
-func (c *carrier) signJournals(places []string) {
+// sign leaves the signature outside of the ledger, once the step has a record.
+func (c evidence) sign(places []string) {
+	if c.Witness != nil && c.step.Ledger.Job.ID == "" {
+		c.step.Record.Signature = c.Witness.Sign(c.signature())
+	}
 	for _, dir := range places {
 		_ = os.WriteFile(filepath.Join(dir, c.signature()), nil, 0o600) // the list of jobs is a second witness
 	}
 }
 
 // findJournals returns the journals that earlier runs of the step have signed.
-func (c *carrier) findJournals() (found []journal.Config) {
+func (c evidence) findJournals() (found []journal.Config) {
 	if c.step.Ledger.Job.First {
 		return nil
 	}
@@ -121,27 +135,27 @@ func (c *carrier) findJournals() (found []journal.Config) {
 
 // repair makes the directory of a running step again, and reports whether that was needed and has succeeded. No
 // checkpoint may be under way.
-func (c *carrier) repair(ctx context.Context) bool {
-	if !c.backup.Damaged() && !c.backup.LostCheckpoint() {
+func (s *saver) repair(ctx context.Context) bool {
+	if !s.backup.Damaged() && !s.backup.LostCheckpoint() {
 		return false
 	}
-	if _, err := os.Stat(c.Program.Dir); err != nil && job.Within(c.Dir, []string{c.Program.Dir}) { // all was renamed or removed
+	if _, err := os.Stat(s.Program.Dir); err != nil && job.Within(s.Dir, []string{s.Program.Dir}) { // all was renamed or removed
 		return false
 	}
-	c.room.stop()
-	history, err := c.backup.Restore(ctx)
-	images, ierr := c.step.Images()
+	s.room.stop()
+	history, err := s.backup.Restore(ctx)
+	images, ierr := s.step.Images()
 	if ierr == nil {
-		_, c.images = c.images.Close(), images
+		_, s.images = s.images.Close(), images
 	}
 	if history {
-		if err := c.guard.Recover(ctx); err != nil {
-			c.report([]job.Note{job.Notef(job.NoteDirectory, "%s was removed: cannot %v", c.step.Ledger.Dir, err)})
+		if err := s.guard.Recover(ctx); err != nil {
+			s.report([]job.Note{job.Notef(job.NoteDirectory, "%s was removed: cannot %v", s.step.Ledger.Dir, err)})
 		}
 	}
 	if errors.Join(err, ierr) != nil { // the next checkpoint fails, and says so
 		return false
 	}
-	c.Say("files were removed from " + c.step.Ledger.Dir + ": the job makes that directory again")
+	s.Say("files were removed from " + s.step.Ledger.Dir + ": the job makes that directory again")
 	return true
 }

@@ -3,6 +3,7 @@ package batchjobs
 import (
 	"errors"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -89,5 +90,22 @@ func (x Index) Unfinished(j system.Job, dir string) bool {
 			return ofServer && (j.First || j.Sweeps || j.Successor)
 		}
 		return e.unfinished() && (kind != system.KindOther || !e.failed())
+	})
+}
+
+// Sign implements batch.Witness.
+func (x Index) Sign(name string) string {
+	path := filepath.Join(string(x), name)
+	if !x.confirms(func() bool { return os.MkdirAll(string(x), 0o700) == nil && os.WriteFile(path, nil, 0o600) == nil }) {
+		return ""
+	}
+	return path
+}
+
+// Signed implements batch.Witness.
+func (x Index) Signed(name string) bool {
+	return x.confirms(func() bool {
+		_, err := os.Stat(filepath.Join(string(x), name))
+		return err == nil
 	})
 }

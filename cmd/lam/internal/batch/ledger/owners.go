@@ -58,6 +58,7 @@ type AliveError struct {
 	Running bool
 }
 
+// Error implements error.
 func (e AliveError) Error() string {
 	if e.Running {
 		return "job " + e.Number + " is running"

@@ -56,9 +56,10 @@ type Record struct {
 	DirID      string          `json:"dir_id,omitempty"`      // identifies Program.Dir under any name
 	Stored     string          `json:"stored,omitempty"`      // where this record was in the last run
 
-	Call     string `json:"call,omitempty"`     // shell.Fingerprint of the command in the script
-	Notice   string `json:"notice,omitempty"`   // see postNotice
-	Returned bool   `json:"returned,omitempty"` // the script went on although the program had not finished
+	Call      string `json:"call,omitempty"`      // shell.Fingerprint of the command in the script
+	Notice    string `json:"notice,omitempty"`    // see postNotice
+	Signature string `json:"signature,omitempty"` // a file that says, outside of the ledger, that the program is unfinished
+	Returned  bool   `json:"returned,omitempty"`  // the script went on although the program had not finished
 
 	// These are cleared when the program resumes or starts again.
 	NotCheckpointed string   `json:"not_checkpointed,omitempty"` // why the latest checkpoint failed
@@ -126,6 +127,9 @@ func (r *Record) setAside() ([]aside.Item, error) {
 // has to be saved afterwards: it keeps what could not be removed, for the next call.
 func (r *Record) RemoveJournals() error {
 	r.RemoveNotice()
+	if r.Signature != "" && os.Remove(r.Signature) == nil {
+		r.Signature = ""
+	}
 	var errs []error
 	r.Left = slices.DeleteFunc(append(r.Left, r.Files), func(f journal.Config) bool {
 		err := journal.ReleaseStart(f)

@@ -190,7 +190,7 @@ func (g *Guard) LogWrites(ctx context.Context, files journal.Config) error {
 
 // Recover continues the history after the job's directory was removed and made again.
 func (g *Guard) Recover(ctx context.Context) error {
-	return g.withHistory(ctx, (*replay.History).Recover)
+	return g.withHistory(ctx, func(h *replay.History, ctx context.Context) error { return replay.Recover(ctx, h) })
 }
 
 // Observe records the files of the running program.

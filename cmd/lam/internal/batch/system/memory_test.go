@@ -22,7 +22,7 @@ func TestPolledLimit(t *testing.T) {
 				return "", errors.New("no answer")
 			}
 			return config, nil
-}}}}
+		}}}
 	}
 	underPBS := func(attributes string) System {
 		return &pbs{detected: detected{described: &described{Client: &Client{
@@ -30,7 +30,7 @@ func TestPolledLimit(t *testing.T) {
 			run: func(context.Context, []string, string, ...string) (string, error) {
 				return "    job_state = R\n" + attributes, nil
 			},
-		}}}
+		}}}}
 	}
 	for name, c := range map[string]struct {
 		system System

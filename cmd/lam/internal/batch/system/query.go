@@ -108,13 +108,15 @@ func (c *Client) attributes(ctx context.Context, id string) (map[string]string, 
 
 var pbsGone = regexp.MustCompile(`Unknown Job Id|Job has finished`)
 
+func pbsForgot(err error) bool { return err != nil && pbsGone.MatchString(err.Error()) }
+
 func (c *Client) queryPBS(ctx context.Context, id Identity) (Status, error) {
 	here := cmp.Or(PBSIdentity(c.getenv("PBS_JOBID")).Server, c.getenv("PBS_SERVER"), c.pbsConf()["PBS_SERVER"])
 	if differ(here, id.Server) && !strings.HasPrefix(here, id.Server+".") && !strings.HasPrefix(id.Server, here+".") {
 		return Status{}, otherServer(id, here)
 	}
 	attrs, err := c.attributes(ctx, id.Number)
-	if err != nil && pbsGone.MatchString(err.Error()) || err == nil && differ(attrs["ctime"], id.Submitted) && !isSubjob(id.Number) {
+	if pbsForgot(err) || err == nil && differ(attrs["ctime"], id.Submitted) && !isSubjob(id.Number) {
 		return Status{Ended: true, Unknown: true}, nil
 	}
 	state := attrs["job_state"]
@@ -184,7 +186,7 @@ func (c *Client) pbsJobVariables(ctx context.Context, user string) (map[Identity
 	named := map[Identity]string{}
 	for number := range strings.FieldsSeq(list) {
 		attrs, err := c.attributes(ctx, number)
-		if err != nil && !pbsGone.MatchString(err.Error()) {
+		if err != nil && !pbsForgot(err) {
 			return nil, err
 		}
 		if m := pbsJobVariable.FindStringSubmatch(attrs["Variable_List"]); m != nil {

@@ -242,7 +242,7 @@ func (h *History) Suspend(ctx context.Context, resumable, signalled bool) error 
 
 // Recover continues a history that was removed and put back from memory. The program's log of writes is lost, and
 // so are the larger copies.
-func (h *History) Recover(ctx context.Context) error {
+func Recover(ctx context.Context, h *History) error {
 	if !h.is(h.call.Step, running) {
 		return errors.New("the history of its files is lost")
 	}
