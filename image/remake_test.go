@@ -15,7 +15,7 @@ func TestRemovedStoreIsMadeAgain(t *testing.T) {
 	state := t.TempDir() + "/state"
 	store, err := OpenStore(state)
 	check(err)
-	defer store.Close()
+	defer func() { check(store.Close()) }()
 	check(os.RemoveAll(state))
 	made, err := store.CreateJob(1, -1, -1)
 	check(err)
@@ -23,7 +23,7 @@ func TestRemovedStoreIsMadeAgain(t *testing.T) {
 
 	dir, err := OpenJob(state+"/jobs/1", 1)
 	check(err)
-	defer dir.Close()
+	defer func() { check(dir.Close()) }()
 	check(os.RemoveAll(state))
 	w, err := dir.Create(Identity{Job: 1, Epoch: 2}, Options{})
 	check(err)

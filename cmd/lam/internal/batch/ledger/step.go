@@ -131,7 +131,7 @@ func (s *Step) LostImages() bool {
 	if err != nil {
 		return errors.Is(err, fs.ErrNotExist)
 	}
-	defer d.Close()
+	defer d.Close() //nolint:errcheck // read only
 	next, err := d.Next()
 	return err == nil && next <= slices.Max(slices.Collect(maps.Keys(s.Record.Marks)))
 }
