@@ -1,6 +1,9 @@
 package procfs
 
-import "strings"
+import (
+	"path"
+	"strings"
+)
 
 // Cgroup is a line of /proc/PID/cgroup. Source: cgroups(7).
 type Cgroup struct {
@@ -16,4 +19,40 @@ func ParseCgroups(text string) (all []Cgroup) {
 		}
 	}
 	return all
+}
+
+// CgroupDir is where a control group is mounted.
+type CgroupDir struct {
+	Dir, Top string // its directory and the topmost one to be seen, without the leading slash
+	Unified  bool   // version 2
+}
+
+// FindCgroups returns the groups in the text of /proc/PID/cgroup that are mounted and may have a controller.
+func FindCgroups(mounts []Mount, groups, controller string) (out []CgroupDir) {
+	for _, m := range mounts {
+		unified := m.Type == "cgroup2"
+		if !unified && (m.Type != "cgroup" || !hasWord(m.SuperOptions, controller)) {
+			continue
+		}
+		for _, g := range ParseCgroups(groups) {
+			if unified != (g.Controllers == "") || !unified && !hasWord(g.Controllers, controller) {
+				continue
+			}
+			top := strings.TrimPrefix(m.Point, "/")
+			out = append(out, CgroupDir{path.Join(top, below(g.Path, m.Root)), path.Clean(top), unified})
+		}
+	}
+	return out
+}
+
+func hasWord(list, word string) bool { return strings.Contains(","+list+",", ","+word+",") }
+
+// below returns the part of a group's path below the group that is mounted; "" if it lies elsewhere, as
+// in containers, where only the mounted group is visible.
+func below(group, mounted string) string {
+	rest, ok := strings.CutPrefix(group, strings.TrimSuffix(mounted, "/"))
+	if !ok || !strings.HasPrefix(rest, "/") || strings.Contains(rest, "/..") {
+		return ""
+	}
+	return rest
 }

@@ -108,32 +108,10 @@ type memoryGroup struct {
 // mounts our mountinfo. Groups that are mounted nowhere cannot be asked.
 func memoryGroups(mounts []procfs.Mount, groups string) []memoryGroup {
 	var out []memoryGroup
-	for _, m := range mounts {
-		unified := m.Type == "cgroup2"
-		if !unified && (m.Type != "cgroup" || !hasWord(m.SuperOptions, "memory")) {
-			continue
-		}
-		for _, g := range procfs.ParseCgroups(groups) {
-			if unified != (g.Controllers == "") || !unified && !hasWord(g.Controllers, "memory") {
-				continue
-			}
-			top := strings.TrimPrefix(m.Point, "/")
-			out = append(out, memoryGroup{dir: path.Join(top, below(g.Path, m.Root)), top: path.Clean(top), unified: unified})
-		}
+	for _, g := range procfs.FindCgroups(mounts, groups, "memory") {
+		out = append(out, memoryGroup{dir: g.Dir, top: g.Top, unified: g.Unified})
 	}
 	return out
-}
-
-func hasWord(list, word string) bool { return strings.Contains(","+list+",", ","+word+",") }
-
-// below returns the part of a group's path below the group that is mounted; "" if it lies elsewhere, as
-// in containers, where only the mounted group is visible.
-func below(group, mounted string) string {
-	rest, ok := strings.CutPrefix(group, strings.TrimSuffix(mounted, "/"))
-	if !ok || !strings.HasPrefix(rest, "/") || strings.Contains(rest, "/..") {
-		return ""
-	}
-	return rest
 }
 
 // room returns what the lowest limit of the group in dir leaves, and that limit. The page cache can be

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -28,9 +29,10 @@ const StopLimit = 2 * time.Second
 func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank, err error) {
 	lost := make([]bool, len(g.ranks))
 	within, cancel := ctx, context.CancelFunc(func() {})
+	known := maps.Clone(g.procs)
 	if limit > 0 {
 		within, cancel = progress.WithTimeout(ctx, limit)
-		g.room = readCapacity()
+		g.room = readCapacity(countLive(known))
 		defer func() { g.room = nil }()
 	}
 	defer cancel()
@@ -56,7 +58,13 @@ func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank
 			why := fmt.Sprintf("a process did not stop within %v, as when it waits for a disk or a file server (%v)", limit, err)
 			err = &Refusal{Obstacles: []string{why}, Retry: true}
 		}
-		return nil, errors.Join(err, g.Thaw(context.WithoutCancel(ctx)))
+		err = errors.Join(err, g.Thaw(context.WithoutCancel(ctx)))
+		for pid, p := range g.procs {
+			if g.room.exceeded() && (known[pid] == nil || proc.Ended(pid)) {
+				g.Forget(p) // its tracer counts against the limits of the job
+			}
+		}
+		return nil, err
 	}
 	for i, r := range g.ranks {
 		if lost[i] {
