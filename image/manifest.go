@@ -102,6 +102,9 @@ type Object struct {
 	Flags int        `json:"flags,omitempty"` // MFD_* of memfd_create
 	Key   int32      `json:"key,omitempty"`   // SysV
 
+	// SharedPath is where all pods restore a deleted file that several of them have open.
+	SharedPath string `json:"shared_path,omitempty"`
+
 	// Owner is set for memfds, deleted files and those of temporary directories that
 	// nobody has open; nil in older images.
 	Owner *FileMeta `json:"owner,omitempty"`

@@ -77,6 +77,9 @@ func (m *Manifest) paths() (all []*string) {
 	}
 	for i := range m.Objects {
 		all = append(all, &m.Objects[i].Name)
+		if m.Objects[i].SharedPath != "" {
+			all = append(all, &m.Objects[i].SharedPath)
+		}
 	}
 	for i := range m.Places {
 		all = append(all, &m.Places[i].Path)

@@ -101,6 +101,12 @@ type Config struct {
 	// Removed returns the name under which a checkpoint records a file that the ranks removed but still have
 	// open, and that was temporarily moved to path; "" for all other files. Nil: there are no such files.
 	Removed func(path string) string
+	// HiddenLinks counts the hard links that the caller holds to an open file, such as /proc/123/fd/5. A file without
+	// other links counts as deleted. Nil: none.
+	HiddenLinks func(open string) uint64
+	// SharedDir returns a directory that all pods of the job see and may create, or "". Deleted files that several
+	// pods have open are restored there. CaptureSend must then follow the Freeze of all pods. Nil: there is one pod.
+	SharedDir func() string
 
 	// Budget bounds the RAM copies of all ranks together, in bytes; 0 means
 	// half of the memory that is available when a checkpoint begins.

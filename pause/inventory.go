@@ -53,7 +53,7 @@ func (p *Pod) look(ctx context.Context, obs *tree.Obstacles) (err error) {
 	if p.committed != nil {
 		kinds.Committed = p.committed.Shared.Descriptions
 	}
-	p.inventory, err = fdtable.Scan(ctx, fdtable.Options{Options: kinds, Files: cfg.Files, Own: snapshot.Dirs(cfg.Own).Contain, Removed: cfg.Removed}, procs, obs)
+	p.inventory, err = fdtable.Scan(ctx, fdtable.Options{Options: kinds, Files: cfg.Files, Own: snapshot.Dirs(cfg.Own).Contain, Removed: cfg.Removed, HiddenLinks: cfg.HiddenLinks}, procs, obs)
 	return err
 }
 

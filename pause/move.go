@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/state/bulk"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -74,6 +75,11 @@ func (p *Pod) Outline(epoch job.Epoch, base bulk.Version) (*bulk.Outline, error)
 	defer p.mu.Unlock()
 	if err := cmp.Or(p.standsAt(epoch), p.refuseScratch()); err != nil {
 		return nil, err
+	}
+	for _, o := range p.tentative.Objects {
+		if o.SharedPath != "" {
+			return nil, &Refusal{Obstacles: []string{fmt.Sprintf("the ranks share the deleted file %s with another node", o.Name)}}
+		}
 	}
 	return p.outline(p.tentative.Snapshot, &outlined{version: bulk.OfEpoch(epoch), bulk: p.tentative.Bulk(), still: p.tentative}, base)
 }
@@ -200,8 +206,12 @@ func (p *Pod) reconnect(ctx context.Context, snap *keptEpoch, generation uint64)
 		return err
 	}
 	rec := p.sockets.KeepOutside(snap.Record)
-	p.back, err = p.cfg.Streams.Restore(ctx, rec, p.sockets, generation)
-	if p.sockets = nil; err != nil { // Restored closes it
+	err = p.inventory.WithoutSIGIO(func() (err error) {
+		p.back, err = p.cfg.Streams.Restore(ctx, rec, p.sockets, generation)
+		p.sockets = nil // Restored closes it
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	fresh := map[uint64]*fdstore.File{}
@@ -213,7 +223,20 @@ func (p *Pod) reconnect(ctx context.Context, snap *keptEpoch, generation uint64)
 	if len(fresh) == 0 {
 		return nil
 	}
-	return p.inventory.ReplaceSockets(ctx, fresh)
+	return replaceSockets(ctx, p.inventory, snap, fresh)
+}
+
+// replaceSockets puts sockets in the place of those with the given identities, while the ranks are frozen at snap.
+func replaceSockets(ctx context.Context, t *fdtable.Table, snap *keptEpoch, fresh map[uint64]*fdstore.File) error {
+	if err := t.ReplaceSockets(ctx, fresh); err != nil {
+		return err
+	}
+	for _, c := range snap.Procs {
+		if err := t.RestoreSIGIO(ctx, c.PID, c.Image.Owners, fresh); err != nil {
+			return fmt.Errorf("rank %d: owners of sockets: %w", c.Rank, err)
+		}
+	}
+	return nil
 }
 
 // Disown follows the Adopt of a hollow image: no rollback returns to it, and no image shares its pages.

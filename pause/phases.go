@@ -42,6 +42,9 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 		}
 		err = obs.Err()
 	}
+	if err == nil {
+		err = p.sharing.Mark(p.inventory)
+	}
 	if err != nil {
 		return errors.Join(err, p.endStall(ctx))
 	}
@@ -62,8 +65,12 @@ func (p *Pod) endStall(ctx context.Context) error {
 }
 
 // captureSend captures everything but receive queues.
-func (p *Pod) captureSend(ctx context.Context, r *Report) error {
-	if err := p.tentative.CaptureSend(ctx, p.inventory, p.cfg.snapshotOptions(p.thrift.left > 0), r.TimesMS); err != nil {
+func (p *Pod) captureSend(ctx context.Context, r *Report) (err error) {
+	o := p.cfg.snapshotOptions(p.thrift.left > 0)
+	if o.SharedPaths, err = p.sharing.Paths(); err != nil {
+		return err
+	}
+	if err := p.tentative.CaptureSend(ctx, p.inventory, o, r.TimesMS); err != nil {
 		return err
 	}
 	r.Marks = p.marks()

@@ -44,6 +44,7 @@ type Pod struct {
 	reports   map[podapi.Op]*Report // last answer of each op
 	written   *job.Written          // answer of the last Write
 	history   fdkind.History        // of descriptors
+	sharing   fdtable.Sharing       // of deleted files
 	outlined  *outlined             // for a standby; nil before the first
 	thrift    thrift                // after a checkpoint that gave way
 }
@@ -58,6 +59,7 @@ func New(cfg Config) *Pod {
 		cfg: cfg, open: (*image.JobDir).Open, create: (*image.JobDir).Create, writeDue: 30 * time.Second, state: State{Phase: Running},
 		files: &inputs.Cache{Own: cfg.Own, KeepInputs: cfg.KeepInputs, ImagesInMemory: cfg.ImagesInMemory, Started: cfg.Started},
 		tree:  procs, pool: memory.NewPool(procs, cfg.memoryOptions()), reports: map[podapi.Op]*Report{},
+		sharing: fdtable.Sharing{Dir: cfg.SharedDir, Pod: fmt.Sprint(int(cfg.Pod))},
 	}
 }
 

@@ -23,7 +23,7 @@ import (
 type Writer struct {
 	PID    int    // a process that has it, as the ranks see it
 	FD     int    // its number there
-	Path   string // set in their place if it is in flight in a message, or was opened under another path in a container
+	Path   string // set in their place if it is in flight in a message, or was opened under another path
 	Append bool   // nothing but its end can be written
 	Update bool   // may well be changed in place: it can be read, too, or is not written at its end
 	Leased bool   // has a lease that another open of the file would break
@@ -51,7 +51,7 @@ func (p *Pod) Writers() ([]Writer, error) {
 		w := Writer{Append: o.Info.Flags&unix.O_APPEND != 0, Leased: d.Exclusive()}
 		w.Update = d.Flags&unix.O_ACCMODE == unix.O_RDWR || !w.Append && o.Info.Pos != o.Stat.Size
 		w.Lowest, w.Highest = numbers(d)
-		if o.P.PID == os.Getpid() || o.Inside != "" {
+		if o.P.PID == os.Getpid() || o.Inside != "" || o.Renamed {
 			if w.Path = o.Link; strings.HasSuffix(o.Link, fdkind.DeletedSuffix) {
 				continue
 			}
@@ -87,7 +87,7 @@ func (p *Pod) mappedWriters() (out []Writer, err error) {
 			return nil, err
 		}
 		for i := range list {
-			if m := &list[i]; m.Shared && !m.Gone && snapshot.MayWrite(m) && strings.HasPrefix(m.Path, "/") && !strings.HasPrefix(m.Path, "/dev/") {
+			if m := p.inventory.ResolveMapping(q.PID, &list[i]); m.Shared && !m.Gone && snapshot.MayWrite(m) && strings.HasPrefix(m.Path, "/") && !strings.HasPrefix(m.Path, "/dev/") {
 				if f := p.tree.Containers.Mapped(q.PID, image.MappedFile{Path: m.Path, Ino: m.Ino}); !image.ContainerOnly(f.Path) {
 					writable[f.Path] = writable[f.Path] || m.Prot&unix.PROT_WRITE != 0
 				}

@@ -33,6 +33,10 @@ func MakeObject(root string, o *image.Object) (fd int, err error) {
 		}
 		return unix.MemfdCreate(o.Name, flags)
 	case image.ObjectDeleted:
+		if o.SharedPath != "" {
+			_ = os.MkdirAll(root+filepath.Dir(o.SharedPath), 0o700) // the open reports the error
+			return image.OpenPath(root, o.SharedPath, unix.O_RDWR|unix.O_CREAT, 0o600)
+		}
 		return makeDeleted(func(path string, flags int, mode uint32) (int, error) { return image.OpenPath(root, path, flags, mode) }, o)
 	case image.ObjectShm, image.ObjectMapped:
 		fd, err := image.OpenPath(root, o.Name, unix.O_RDWR|unix.O_NONBLOCK, 0)
@@ -50,10 +54,14 @@ func MakeObject(root string, o *image.Object) (fd int, err error) {
 	return -1, fmt.Errorf("%w: kind of object %q is not supported", image.ErrMismatch, o.Kind)
 }
 
-// makeDeleted creates a file without a name in the directory that o was in, or else in memory.
+// makeDeleted creates a file without a name in the directory that o was in or the nearest above, or else in memory.
 func makeDeleted(open OpenPath, o *image.Object) (int, error) {
 	dir, mode := filepath.Dir(o.Name), o.Mode&0o777
 	fd, err := open(dir, unix.O_RDWR|unix.O_TMPFILE, mode)
+	for (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ELOOP)) && dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
+		fd, err = open(dir, unix.O_RDWR|unix.O_TMPFILE, mode)
+	}
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EISDIR) {
 		fd, err = createAndUnlink(open, filepath.Join(dir, ".lam-deleted-"+rand.Text()), mode)
 	}
@@ -67,7 +75,7 @@ func makeDeleted(open OpenPath, o *image.Object) (int, error) {
 }
 
 // createAndUnlink replaces O_TMPFILE, which Lustre lacks. It fails with EOPNOTSUPP where an open file keeps
-// a hidden name, as on NFS: the next checkpoint would rely on that name.
+// a hidden name, as on NFS: a crash would leave that name behind.
 func createAndUnlink(open OpenPath, path string, mode uint32) (int, error) {
 	fd, err := open(path, unix.O_RDWR|unix.O_CREAT|unix.O_EXCL, mode)
 	if err != nil {
@@ -101,7 +109,7 @@ func SetOwner(fd int, o *image.Object) error {
 	if err == nil && st.Mode&0o7777 != o.Mode {
 		err = unix.Fchmod(fd, o.Mode)
 	}
-	if err == nil {
+	if err == nil && st.Mtim.Nano() != m.MtimeNS { // it may be another user's
 		at := unix.NsecToTimespec(m.MtimeNS)
 		err = unix.UtimesNanoAt(unix.AT_FDCWD, procfs.OwnFD(fd), []unix.Timespec{at, at}, 0)
 	}

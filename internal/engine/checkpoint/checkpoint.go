@@ -14,8 +14,9 @@ import (
 
 // NewPod completes cfg and returns its pod. An unattended pod belongs to a job, which takes many checkpoints and is
 // restarted without its user, who could bring temporary files along or decide about connections to local services.
-func NewPod(cfg pause.Config, unattended bool) *pause.Pod {
+func NewPod(cfg pause.Config, files journal.Config, unattended bool) *pause.Pod {
 	cfg.Removed, cfg.KeepInputs = journal.Removed, true
+	cfg.HiddenLinks = func(open string) uint64 { return journal.CountLinks(files, open) }
 	cfg.Whole, cfg.Servers = unattended, unattended
 	cfg.NoTracking = !unattended // a single checkpoint gains nothing, and would clear the marks of a job
 	return pause.New(cfg)

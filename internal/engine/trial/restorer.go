@@ -111,7 +111,7 @@ func forgetPlacement(m *image.Manifest) {
 		m.Processes[i].Placement = nil
 	}
 	for i := range m.Objects {
-		m.Objects[i].Placement = nil
+		m.Objects[i].Placement, m.Objects[i].SharedPath = nil, ""
 	}
 }
 

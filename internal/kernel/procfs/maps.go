@@ -23,7 +23,7 @@ type Map struct {
 	Dev    uint64 // as st_dev
 	Ino    uint64
 	Path   string   // unescaped; with " (deleted)" cut off
-	Gone   bool     // the path ended in " (deleted)"
+	Gone   bool     // the path ended in " (deleted)", or IsHidden
 	Flags  []string // "rd", "gd", "nh", ...
 	Swap   uint64   // bytes in swap; of a shared mapping of tmpfs, those of the file
 
@@ -156,6 +156,6 @@ func parseMapLine(line string) (Map, error) {
 	m.Shared = f[1][3] == 's'
 	m.Dev = unix.Mkdev(uint32(maj), uint32(mnr))
 	m.Path = unescape(strings.TrimLeft(rest, " "))
-	m.Path, m.Gone = strings.CutSuffix(m.Path, " (deleted)")
+	m.Path, m.Gone = CutDeleted(m.Path)
 	return m, nil
 }

@@ -47,6 +47,8 @@ type Descriptor struct {
 	ID    Identity
 	Desc  int // 1-based, into Inventory.Descs
 
+	Renamed bool // Link is not what /proc shows, as the file has lost that name
+
 	// Of a file that was opened in a container: its path there, and the container if a restart opens it there.
 	Inside    string
 	Container int
@@ -128,6 +130,8 @@ type History struct {
 	Netlinks netlinks
 	sought   sought
 	stamps   map[FileKey]stamped // so that a file is read again only when it changed
+
+	OtherNames map[FileKey]string // where files were found that have lost the name they were opened by
 }
 
 // Inventory has the descriptors of all processes of a pod.

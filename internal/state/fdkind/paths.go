@@ -31,6 +31,9 @@ func Missing(root, path string, st *unix.Stat_t) string {
 	at := root + path // not joined: the root of a process is a link, which "/" leads through
 	var now unix.Stat_t
 	if err := unix.Lstat(at, &now); err != nil {
+		if strings.HasSuffix(path, DeletedSuffix) && st.Nlink > 0 && st.Mode&unix.S_IFMT != unix.S_IFDIR {
+			return "a restart would not find it by this name, and its other hard link was not found: copy the file instead of linking it"
+		}
 		return "a restart would not find it by this name: " + err.Error()
 	}
 	if now.Dev == st.Dev && now.Ino == st.Ino {
@@ -47,7 +50,7 @@ func Missing(root, path string, st *unix.Stat_t) string {
 
 // ownPath is Kind.Paths for what is opened by its path.
 func ownPath(d *image.Description) []string {
-	if d.File != nil && d.File.Deleted {
+	if d.File != nil && d.File.Deleted || d.Pipe != nil && d.Pipe.Deleted {
 		return nil
 	}
 	return []string{d.Path}

@@ -27,6 +27,9 @@ var tcpKind = Kind{
 	},
 }
 
+// Cookie returns the identity of a TCP socket.
+func (o *Descriptor) Cookie() uint64 { return o.ID.cookie }
+
 // ReplaceSockets puts sockets in the place of those with the given identities: at the same
 // descriptors of all processes, and in the same epoll sets.
 func (t *Inventory) ReplaceSockets(ctx context.Context, sockets map[uint64]*fdstore.File) error {

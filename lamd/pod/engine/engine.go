@@ -25,6 +25,7 @@ import (
 	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process"
@@ -118,15 +119,20 @@ func New(cfg Config) (*Engine, error) {
 	if err != nil {
 		return nil, errors.Join(err, images.Close())
 	}
+	files := journal.Config{Dirs: p.Spec.FilesDirs, Key: p.Spec.FilesKey}
+	var sharedDir func() string
+	if p.Standby || len(p.Layout) > 1 {
+		sharedDir = func() string { return journal.SharedDir(files) }
+	}
 	return &Engine{
 		cfg: cfg, streams: streams, images: images, standby: newStandby(&cfg, images), room: make(chan struct{}, 1), look: make(chan struct{}, 1),
 		pod: checkpoint.NewPod(pause.Config{
 			Job: p.Job, Pod: p.Placement.Pod, Node: p.Node, Incarnation: p.Incarnation,
 			Streams: streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Polled: p.Polled, Log: cfg.Log,
-			Temporary: []string{private}, Own: []string{private}, Scratch: cfg.Scratch, Lingered: cfg.Lingered,
+			Temporary: []string{private}, Own: []string{private}, Scratch: cfg.Scratch, Lingered: cfg.Lingered, SharedDir: sharedDir,
 			Undone: cfg.Undone, Guard: cfg.Guard, Permit: cfg.permit, ImagesInMemory: images.InMemory(), Started: time.Now(),
 			Fatal: true, // else they run until pod-init has died too, perhaps without a lease
-		}, true),
+		}, files, true),
 	}, nil
 }
 

@@ -96,14 +96,14 @@ func (pl *Plan) madeAnew(want *image.Description, o *fdkind.Descriptor) bool {
 	return unix.Lstat(at, &now) == nil && (now.Ino != o.Stat.Ino || now.Dev != o.Stat.Dev) && fdkind.Recreated(want, at)
 }
 
-// misnamed reports whether another node has given a file its name back. The live description would go on
+// misnamed reports whether a file got its name back as a new link, or from another node. The live description would go on
 // showing the name that it had here last, and the next checkpoint would note that.
 func (pl *Plan) misnamed(want *image.Description, o *fdkind.Descriptor) bool {
 	if want.File == nil || want.File.Deleted || !pl.ours.Undone(want.Path) {
 		return false
 	}
 	link, err := os.Readlink(o.Path())
-	return err == nil && link != want.Path && process.OnNFS(o.Path())
+	return err == nil && link != want.Path && (o.Renamed && o.Link == want.Path || process.OnNFS(o.Path()))
 }
 
 // NoteSince reports the files that were opened for writing since the epoch and are closed now: what was

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -27,9 +26,10 @@ import (
 // Options configures Scan. pause.Config explains the fields.
 type Options struct {
 	fdkind.Options
-	Files   job.FilePolicy
-	Own     func(path string) bool
-	Removed func(path string) string
+	Files       job.FilePolicy
+	Own         func(path string) bool
+	Removed     func(path string) string
+	HiddenLinks func(open string) uint64
 }
 
 // Table is the inventory of descriptors of all processes of a pod.
@@ -38,15 +38,15 @@ type Table struct {
 	cfg      Options
 	byNum    map[[2]int]*fdkind.Descriptor             // by pid and number
 	byID     map[fdkind.Identity][]*fdkind.Description // in the order of kcmp(2)
-	links    procfs.Links                              // of the process looked at last
-	nameless map[fdkind.FileKey]bool                   // deleted files that are open for writing
+	names    *otherNames
+	nameless map[fdkind.FileKey]bool // deleted files that are open for writing
 }
 
 // Scan lists the descriptors of procs and finds out which of them share a description. The table
 // must be closed.
 func Scan(ctx context.Context, cfg Options, procs []*tree.Process, obs *tree.Obstacles) (_ *Table, err error) {
 	t := &Table{cfg: cfg, byNum: map[[2]int]*fdkind.Descriptor{}, byID: map[fdkind.Identity][]*fdkind.Description{}}
-	t.Options, t.AddInFlight = cfg.Options, t.addInFlight
+	t.Options, t.AddInFlight, t.names = cfg.Options, t.addInFlight, newOtherNames(cfg.History)
 	t.Find = func(pid, num int) *fdkind.Descriptor { return t.byNum[[2]int{pid, num}] }
 	defer func() {
 		if t.report(obs); err != nil {
@@ -175,19 +175,7 @@ func (t *Table) look(p *fdkind.Process, num int) (*fdkind.Descriptor, error) {
 // add adds one descriptor to the table.
 func (t *Table) add(o *fdkind.Descriptor) {
 	t.translate(o)
-	if path, gone := strings.CutSuffix(o.Link, fdkind.DeletedSuffix); gone && o.Stat.Nlink > 0 && o.Format() == unix.S_IFREG {
-		if root := t.Tree(o.P.PID); t.links.Root != root {
-			t.links = procfs.Links{Root: root}
-		}
-		if other, ok := t.links.Find(path, o.Stat.Dev, o.Stat.Ino); ok {
-			o.Link = other
-		}
-	}
-	if t.cfg.Removed != nil && o.Format() == unix.S_IFREG {
-		if was := t.cfg.Removed(o.Link); was != "" {
-			o.Link, o.Stat.Nlink = was+fdkind.DeletedSuffix, 0
-		}
-	}
+	t.resolveName(o)
 	o.Dup = func() (int, error) { return proc.Dup(t.Sys, o.P.PID, o.P.Frozen, o.Num) }
 	t.Files, t.byNum[[2]int{o.P.PID, o.Num}] = append(t.Files, o), o
 }

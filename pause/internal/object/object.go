@@ -36,7 +36,7 @@ func (o *Object) ofPod() bool {
 	case image.ObjectMemfd:
 		return !strings.HasPrefix(o.Name, wishes.PageName) // we write to that when the stall ends
 	default:
-		return o.Kind == image.ObjectDeleted && fdkind.InShm(o.Name)
+		return o.Kind == image.ObjectDeleted && o.SharedPath == ""
 	}
 }
 

@@ -71,7 +71,7 @@ func (rb *Rollback) checkProcesses(ctx context.Context) {
 }
 
 // checkMapped finds nameless files that were open and mapped at the epoch and that no process has open
-// any more: a recreated file would not be the mapped one.
+// any more: a recreated file would not be the mapped one. Nor would a live file be the one that other pods restore.
 func checkMapped(snap *snapshot.Snapshot, lost *losses) {
 	var open map[fdkind.FileKey]bool // looked up when it is needed
 	for _, c := range snap.Procs {
@@ -81,6 +81,10 @@ func checkMapped(snap *snapshot.Snapshot, lost *losses) {
 				continue
 			}
 			o := snap.Objects[id-1]
+			if o.SharedPath != "" {
+				lost.add(c.Rank, fmt.Errorf("process %d shares the deleted file %s with another node", c.PID, o.Name))
+				return
+			}
 			if o.Kind != image.ObjectMemfd && o.Kind != image.ObjectDeleted {
 				continue
 			}

@@ -24,6 +24,8 @@ type Options struct {
 	Temporary, Own, Durable Dirs
 	Scratch                 *scratch.Tracker // nil without pause.Config.Whole
 	Lean                    bool             // see memory.Epoch.Start
+
+	SharedPaths map[fdkind.FileKey]string // see fdtable.Sharing
 }
 
 // CaptureSend captures everything but receive queues; memory is still being

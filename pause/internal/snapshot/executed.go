@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -24,13 +23,14 @@ func executed(pid int) string { return procfs.Path(pid, "exe") }
 func mapsExecuted(pid int, m *procfs.Map) bool {
 	var st unix.Stat_t
 	link, err := os.Readlink(executed(pid))
-	return err == nil && link == m.Path+fdkind.DeletedSuffix && unix.Stat(executed(pid), &st) == nil && st.Dev == m.Dev && st.Ino == m.Ino
+	_, deleted := procfs.CutDeleted(link)
+	return err == nil && deleted && unix.Stat(executed(pid), &st) == nil && st.Dev == m.Dev && st.Ino == m.Ino
 }
 
 // captureExecuted makes objects of deleted executables.
 func captureExecuted(snap *Snapshot, add func(fdkind.FileKey, image.Object) int) error {
 	for _, c := range snap.Procs {
-		path, gone := strings.CutSuffix(c.Image.Exe.Path, fdkind.DeletedSuffix)
+		path, gone := procfs.CutDeleted(c.Image.Exe.Path)
 		if !gone {
 			continue
 		}

@@ -29,7 +29,7 @@ type Process struct {
 func captureMaps(p *tree.Process, c *Process, maps []procfs.Map, files *fdtable.Table, known *births, obs *tree.Obstacles) error {
 	c.Image.Maps = make([]image.Mapping, 0, len(maps))
 	for i := range maps {
-		m := &maps[i]
+		m := files.ResolveMapping(p.PID, &maps[i])
 		v, why := process.Describe(m)
 		if why != "" {
 			obs.Add(p, "mapping %x-%x %s: %s", m.Start, m.End, m.Path, why)

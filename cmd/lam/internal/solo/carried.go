@@ -228,7 +228,7 @@ func newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scratch.Tracker
 }
 
 func (c *carried) outsiders() Outsiders {
-	return Outsiders{given: c.given, unattended: true, durable: c.durable, root: c.files.Root, scratch: c.scratch, polled: c.polled}
+	return Outsiders{given: c.given, unattended: true, durable: c.durable, root: c.files.Root, scratch: c.scratch, polled: c.polled, journal: c.files.Files}
 }
 
 // Wait implements batch.Program. Processes that still read the program's output may finish.

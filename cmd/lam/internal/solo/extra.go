@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/pause"
 )
 
@@ -27,6 +28,7 @@ type Outsiders struct {
 	unattended bool
 	durable    []string         // as in pause.Config
 	scratch    *scratch.Tracker // as in pause.Config
+	journal    journal.Config   // of an unattended program
 	polled     job.PolledLimit  // as in pause.Config
 }
 

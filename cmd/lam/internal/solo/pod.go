@@ -43,7 +43,11 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 	if way != nil {
 		cfg.Guard, cfg.Undone, cfg.Undo = way.Guard, way.Undone, way.rollBack
 	}
-	p := checkpoint.NewPod(cfg, extra.unattended)
+	if !extra.unattended {
+		around, _, _ := coveredAround(pid) // filesOf reports the error
+		extra.journal = around.Files
+	}
+	p := checkpoint.NewPod(cfg, extra.journal, extra.unattended)
 	if _, err := setRanks(p, pid, extra); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}

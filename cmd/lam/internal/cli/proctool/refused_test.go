@@ -112,7 +112,8 @@ func TestUnreachable(t *testing.T) {
 	tier.Engine(t)
 	for name, c := range map[string]struct{ program, why string }{
 		"not dumpable": {`if (fork) { wait; exit } syscall(157, 4, 0) && die "$!";`, "it is not dumpable"},
-		"second name":  {`open(F, ">", "a"); mkdir("d"); link("a", "d/b"); unlink("a");`, "a restart would not find it by this name"},
+		// The other name is too long for a path.
+		"second name": {`open(F, ">", "a"); link("a", "b"); mkdir("d"); chdir("d"); for (1..20) { mkdir("d" x 250); chdir("d" x 250) } open(W, "<", "../" x 21); rename("../" x 21 . "b", "b") or die; chdir(W); unlink("a");`, "its other hard link was not found"},
 		"time": { // unshare(CLONE_NEWTIME), with CLONE_NEWUSER where that is needed
 			`syscall(272, 0x80) && syscall(272, 0x10000080) && die "$!";`,
 			"a time namespace of its own is not supported",

@@ -1,0 +1,54 @@
+package journal
+
+import (
+	"path"
+
+	"golang.org/x/sys/unix"
+)
+
+// CountLinks returns how many hard links the journals of a job hold to an open file, such as /proc/123/fd/5. It
+// may count too few while an epoch is being dropped, but never too many.
+func CountLinks(c Config, open string) (n uint64) {
+	fd, err := unix.Open(open, unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return 0
+	}
+	defer func() { _ = unix.Close(fd) }() // O_PATH
+	var want, st unix.Stat_t
+	if unix.Fstat(fd, &want) != nil {
+		return 0
+	}
+	counted := map[uint64]bool{}
+	for _, place := range c.allPlaces() {
+		if unix.Stat(place, &st) != nil || st.Dev != want.Dev || counted[st.Ino] {
+			continue
+		}
+		counted[st.Ino] = true
+		ids := identify
+		if text, _ := readLink(unix.AT_FDCWD, path.Join(place, idsLink)); text == byInode {
+			ids = identifyByInode
+		}
+		id, _, _ := ids(fd, "")                                          // else no link has that name
+		for _, dir := range []string{path.Join(place, "trash"), place} { // epochs move the other way
+			names, _ := list(unix.AT_FDCWD, dir)
+			for _, name := range names {
+				if _, isEpoch := epochNamed(name); (isEpoch || dir != place) &&
+					unix.Lstat(path.Join(dir, name, record(files, id)), &st) == nil && st.Ino == want.Ino {
+					n++
+				}
+			}
+		}
+	}
+	return n
+}
+
+// SharedDir returns a path for a directory that all nodes of a job see, and that is removed with its journals;
+// "" if it has no journal. Files in that directory count as deleted.
+func SharedDir(c Config) string {
+	for _, place := range c.places() {
+		if unix.Access(place, unix.W_OK) == nil {
+			return path.Join(place, files)
+		}
+	}
+	return ""
+}
