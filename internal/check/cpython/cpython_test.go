@@ -139,8 +139,8 @@ func newSite(t *testing.T) site {
 func (s site) runBoth(t *testing.T, p part, only []string) (plain, protected results) {
 	var errs [2]error
 	var both sync.WaitGroup
-	both.Go(func() { plain, errs[0] = s.run(t.Context(), p, only, false) })
-	protected, errs[1] = s.run(t.Context(), p, only, true)
+	both.Go(func() { plain, errs[0] = s.run(t, p, only, false) })
+	protected, errs[1] = s.run(t, p, only, true)
 	both.Wait()
 	if err := errors.Join(errs[:]...); err != nil || len(plain) == 0 {
 		t.Fatalf("%d results: %v", len(plain), err)
@@ -148,7 +148,7 @@ func (s site) runBoth(t *testing.T, p part, only []string) (plain, protected res
 	return plain, protected
 }
 
-func (s site) run(ctx context.Context, p part, only []string, protect bool) (r results, err error) {
+func (s site) run(t *testing.T, p part, only []string, protect bool) (r results, err error) {
 	home, err := os.MkdirTemp(s.dir, "")
 	work, tmp := filepath.Join(home, "work"), filepath.Join(home, "tmp")
 	if err := errors.Join(err, os.Mkdir(work, 0o755), os.Mkdir(tmp, 0o755)); err != nil {
@@ -168,12 +168,13 @@ func (s site) run(ctx context.Context, p part, only []string, protect bool) (r r
 		line = append(line, s.dir+"/lam", "batch", "--lam-interval", "100ms", "--lam-dir", images)
 	}
 	line = slices.Concat(line, []string{"/usr/bin/python3", "-B", s.dir + "/run.py", p.module, strconv.Itoa(p.number), strconv.Itoa(p.of), images}, only)
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.Dir, cmd.WaitDelay, cmd.SysProcAttr = work, 10*time.Second, &syscall.SysProcAttr{Setsid: true} // some tests use the terminal
 	cmd.Env = []string{"PATH=/usr/bin:/bin:/usr/sbin:/sbin", "LANG=C.UTF-8", "HOME=" + home, "TMPDIR=" + tmp}
 	out, failed := cmd.CombinedOutput()
+	progtest.WantNoRefusal(t, string(out))
 	text, unread := os.ReadFile(filepath.Join(work, "results.json"))
 	if err := errors.Join(err, failed, unread); err != nil {
 		return nil, fmt.Errorf("%q: %w\n%s", line, err, out)

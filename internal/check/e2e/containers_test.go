@@ -196,6 +196,7 @@ func TestUnsupportedContainerRunsOn(t *testing.T) {
 	for _, row := range tier.Sample(t, 2, rows, func(row [2]string) string { return row[1] }) {
 		t.Run(row[1], func(t *testing.T) {
 			f := withContainers(t, u, true)
+			f.refusals = row[1:]
 			f.must("/bin/sh", "-c", "mksquashfs image image.sqfs -noD -noF; mkdir ch.mnt; mkfifo fifo")
 			f.launch(f.inContainer(row[0], "sh", "-c", "echo at a; read x </opt/fifo; echo at the end")...)
 			formattest.Must(t, f.run.cmd.Process.Signal(unix.SIGTERM))

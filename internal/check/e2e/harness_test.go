@@ -123,8 +123,9 @@ type cluster struct {
 
 	sessions *sessions
 
-	quiet   bool   // the logs of a failure are kept elsewhere
-	differs string // the one finding of the second look that the test provokes
+	quiet    bool     // the logs of a failure are kept elsewhere
+	differs  string   // the one finding of the second look that the test provokes
+	refusals []string // parts of the reasons for which the test expects checkpoints to be refused
 
 	// Of a cluster of machines: where commands run, how to get there, and what the user
 	// calls to get to the others.
@@ -250,10 +251,11 @@ func (c *cluster) command(limit time.Duration, name string, args ...string) *exe
 	return cmd
 }
 
-// wantSettled fails the test if text has a finding of the second look that it has not provoked.
+// wantSettled fails the test if text has a finding of the second look, or a refused checkpoint, that it has not provoked.
 func (c *cluster) wantSettled(text string) {
 	c.t.Helper()
 	progtest.WantSettled(c.t, strings.ReplaceAll(text, c.differs, ""))
+	progtest.WantNoRefusal(c.t, text, c.refusals...)
 }
 
 // must runs a command that has to succeed, and returns its output.

@@ -85,6 +85,7 @@ func TestTrialRestore(t *testing.T) {
 			r.endsWith(137)
 		}
 
+		c.refusals = []string{"trial restore failed"}
 		// The first checkpoint may come before the program has its descriptor, and then rightly succeeds.
 		c.await(releaseWait, "a job that --preflight ends", func() bool {
 			r := c.start(releaseWait, "--preflight", "/bin/sh", "-c", "echo ready; exec 8</dev/null 9</proc/$$/fdinfo/8; exec sleep 1000")

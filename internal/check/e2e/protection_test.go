@@ -51,6 +51,7 @@ func TestWhatIsNotPromisedIsSaid(t *testing.T) {
 	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
+		c.refusals = []string{"fanotify"}
 		watch := filepath.Join(c.bins, "watch")
 		if out, err := exec.CommandContext(t.Context(), "gcc", "-o", watch, "testdata/watch.c").CombinedOutput(); err != nil {
 			t.Fatalf("gcc: %v\n%s", err, out)

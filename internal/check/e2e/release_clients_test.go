@@ -21,6 +21,7 @@ func TestReleasedClients(t *testing.T) {
 	t.Parallel()
 	forEachRelease(t, func(c *cluster, rel release.Commit) {
 		programs := rel.Programs(c.t)
+		c.refusals = []string{"descriptor 9"} // of uncheckpointable
 		c.bootAgain(2, 1, "--slots", "2")
 		for _, part := range []struct {
 			name string

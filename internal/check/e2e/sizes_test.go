@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -159,14 +160,50 @@ func TestSizesMoveAndLoseANode(t *testing.T) {
 	})
 }
 
+// In the hosts' network, a move replaces the sockets of the ranks that stay.
+func TestMoveKeepsOwnersOfSockets(t *testing.T) {
+	tier.Cluster(t)
+	asOneUser(t, func(t *testing.T, u user) {
+		s := prepareSized(t, u, 256, "owned=2 unowned=1")
+		s.bootAgain(2, 1, "--network", "host")
+		r := s.launch("mpirun -n 2 -ppn 1 --ckpt-interval 1h", s.argv...)
+		s.awaitLines(r, "ready", 2)
+		s.wantEnd(s.launch("lam drain", string(s.nodeOf(1, 1))), 0, "moved")
+		s.openGate("check")
+		s.openGate("end")
+		s.wantEnd(r, 0, "no work repeated")
+	})
+}
+
+// countThreads returns how many threads a user has.
+func countThreads(uid int) (n int) {
+	threads, _ := filepath.Glob("/proc/[0-9]*/task/*") // the pattern is good
+	for _, dir := range threads {
+		var st syscall.Stat_t
+		if syscall.Stat(dir, &st) == nil && int(st.Uid) == uid {
+			n++
+		}
+	}
+	return n
+}
+
 func TestTooManyProcessesAreRefused(t *testing.T) {
 	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
+		if u.cred != nil { // other tests start and end threads of the usual user
+			const uid = ordinaryUID + 77
+			u.uid, u.cred = uid, &syscall.Credential{Uid: uid, Gid: uid}
+		}
 		s := prepareSized(t, u, 256, "processes=90")
 		r, pid := s.startProc()
-		refused := s.launch("lam proc checkpoint --out ../images " + pid)
-		if code, _ := refused.wait(); code == 0 || !strings.Contains(refused.err.String(), "raise ulimit -Hn") {
-			t.Errorf("exit code %d: %s", code, refused.err.String())
+		for advice, limit := range map[string]string{"raise ulimit -Hn": "", "raise ulimit -u": fmt.Sprint("prlimit --nproc=", countThreads(u.uid)+80)} {
+			if limit != "" && u.uid == 0 {
+				continue // root has no such limit
+			}
+			refused := s.launch(limit + " lam proc checkpoint --out ../images " + pid)
+			if code, _ := refused.wait(); code == 0 || !strings.Contains(refused.err.String(), advice) {
+				t.Errorf("exit code %d: %s", code, refused.err.String())
+			}
 		}
 		s.openGate("check")
 		s.openGate("end")

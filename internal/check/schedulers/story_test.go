@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
 )
 
@@ -167,6 +168,7 @@ func (s *story) wantMessage(text string) {
 // after around them.
 func (s *story) wantResults(before, after string) {
 	s.Helper()
+	progtest.WantNoRefusal(s, s.text("err"))
 	plain := s.sh(`cd "$(mktemp -d -p "$GATES")"; pwd; bash ` + s.host.dir + "/testdata/work.sh >out 2>err || [ $? = 3 ]")
 	for _, name := range []string{"out", "err", "open.log", "closed.log"} {
 		want := read(plain + "/" + name)[0]

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/slurmtest"
 )
 
@@ -73,6 +74,7 @@ func (r *run) logOutput() {
 	files, _ := filepath.Glob(r.dir + "/slurm-*.out") // the pattern is good
 	for _, name := range files {
 		if text, err := os.ReadFile(name); err == nil {
+			progtest.WantNoRefusal(r.t, string(text))
 			r.t.Logf("a run has ended:\n%s", bytes.Join(message.FindAll(text, -1), nil))
 		}
 	}

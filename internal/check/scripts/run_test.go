@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/slurmtest"
 )
 
@@ -69,6 +70,7 @@ func (r *run) play(s script, sbatch ...string) result {
 	if got = r.collect(); strings.Contains(s.text, "# sets aside") {
 		maps.DeleteFunc(got.files, func(name, _ string) bool { return strings.Contains(name, ".lampause.aside-") })
 	}
+	progtest.WantNoRefusal(t, got.messages)
 	job := c.Job(r.id)
 	got.id, got.status, got.faults = r.id, job["JobState"]+" "+job["ExitCode"], faults
 	return got

@@ -75,6 +75,7 @@ func start(t *testing.T, shell *exec.Cmd, dir, script string) *run {
 		for _, pattern := range []string{"*.log", "*.out", "logs/*_log.*", ".snakemake/slurm_logs/*/*"} {
 			for _, path := range r.glob(pattern) {
 				t.Logf("%s:\n%s", path, read(t, path))
+				progtest.WantNoRefusal(t, read(t, path))
 			}
 		}
 	})

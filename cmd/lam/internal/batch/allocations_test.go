@@ -124,6 +124,7 @@ func (j *siteJob) threeRuns(second syscall.Signal) {
 		t.Fatalf("exit %d, want 0 after two restarts:\n%s", code, &j.said)
 	}
 	progtest.WantSettled(t, j.said.String())
+	progtest.WantNoRefusal(t, j.said.String())
 	plain := &siteJob{t: t, site: j.site, bin: j.bin, script: j.script, asRoot: j.asRoot}
 	plain.makeHome()
 	plain.open(1)

@@ -54,6 +54,7 @@ func wantOutput(t *testing.T, path, want string) {
 		return
 	}
 	progtest.WantSettled(t, string(got))
+	progtest.WantNoRefusal(t, string(got))
 	if clean := notes.ReplaceAllString(string(got), ""); clean != want {
 		t.Errorf("%s:\n%s\nwant\n%s", filepath.Base(path), got, want)
 	}

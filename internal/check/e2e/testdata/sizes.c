@@ -219,7 +219,7 @@ int main(int argc, char **argv) {
 	long id = 0, descriptors = 0;
 	program = argv[0];
 	NEED(argc > 2 && signal(SIGURG, count_signal) != SIG_ERR && getrlimit(RLIMIT_NOFILE, &limit) == 0);
-	NEED(signal(SIGIO, SIG_IGN) != SIG_ERR && sigaddset(&queued, SIGRTMIN) == 0 && sigprocmask(SIG_BLOCK, &queued, NULL) == 0);
+	NEED(sigaddset(&queued, SIGRTMIN) == 0 && sigprocmask(SIG_BLOCK, &queued, NULL) == 0);
 	for (int a = 2; a < argc; a++) {
 		const struct kind *k = kinds;
 		char name[16];

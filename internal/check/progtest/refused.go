@@ -1,0 +1,27 @@
+package progtest
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lampause/lampause/internal/podapi"
+)
+
+// refusal matches what a batch job and a cluster's events say of a checkpoint that the state of the program prevents.
+var refusal = regexp.MustCompile(`(not checkpointed: |checkpoint\.abandoned).*(pause: refused: |there are obstacles:|stream: rank )`)
+
+// WantNoRefusal fails the test if text, which lampause wrote, tells of a refused checkpoint whose reason has
+// none of the expected texts. Equal results would hide it: the job goes on, or returns to an older checkpoint.
+// Refusals that last only for a moment are accepted.
+func WantNoRefusal(t testing.TB, text string, expected ...string) {
+	t.Helper()
+	expected = append([]string{podapi.ErrRetry.Error(), " has ended"}, expected...)
+	for line := range strings.Lines(strings.ReplaceAll(text, "\n  ", " ")) { // a list of obstacles is indented
+		if refusal.MatchString(line) && !slices.ContainsFunc(expected, func(s string) bool { return strings.Contains(line, s) }) {
+			t.Errorf("a checkpoint was refused: %s", line)
+			return
+		}
+	}
+}
