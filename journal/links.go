@@ -4,6 +4,8 @@ import (
 	"path"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // CountLinks returns how many hard links the journals of a job hold to an open file, such as /proc/123/fd/5. It
@@ -51,4 +53,24 @@ func SharedDir(c Config) string {
 		}
 	}
 	return ""
+}
+
+// findOtherName returns the classified spot of another name of an open file that has lost its own, or nil. Playback
+// would not find that name in a followed tree.
+func findOtherName(j *Journal, unnamed *spot) *spot {
+	var st unix.Stat_t
+	if !j.cfg.Follow || unix.Fstat(unnamed.dir.fd, &st) != nil || st.Nlink <= CountLinks(j.cfg, procfs.OwnFD(unnamed.dir.fd)) {
+		return nil
+	}
+	links := procfs.Links{Budget: procfs.SearchTime}
+	name, _ := links.Find(&st, append([]string{path.Dir(unnamed.path())}, j.cfg.Dirs...)...)
+	s, err := spotAt(unix.AT_FDCWD, name)
+	if err != nil {
+		return nil
+	}
+	if s.opened = st.Ino; j.classify(s) != nil || !s.followed && !s.uncovered {
+		s.close()
+		return nil
+	}
+	return s
 }

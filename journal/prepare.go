@@ -288,6 +288,11 @@ func (p *preparation) find(name *call.Name, follow, resolves bool) (s *spot, err
 	if err != nil {
 		return nil, err
 	}
+	if s.name == "" && (name.Path != "" || p.in.Op != call.Overwrite) { // a checkpoint names those that are open for writing
+		if named := findOtherName(p.j, s); named != nil {
+			return named, nil
+		}
+	}
 	return s, p.j.classify(s)
 }
 

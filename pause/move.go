@@ -17,6 +17,7 @@ import (
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process"
 )
 
 // Pods move while the job runs. The bulk of their memory goes ahead to a standby, in rounds of Survey and
@@ -232,8 +233,14 @@ func replaceSockets(ctx context.Context, t *fdtable.Table, snap *keptEpoch, fres
 		return err
 	}
 	for _, c := range snap.Procs {
-		if err := t.RestoreSIGIO(ctx, c.PID, c.Image.Owners, fresh); err != nil {
-			return fmt.Errorf("rank %d: owners of sockets: %w", c.Rank, err)
+		for _, owner := range c.Image.Owners {
+			o := t.Find(c.PID, owner.FD)
+			if o == nil || fresh[o.Cookie()] == nil {
+				continue
+			}
+			if err := process.RestoreOwner(ctx, o.P.Frozen, owner, o.Info.Flags); err != nil {
+				return fmt.Errorf("owner of %v: %w", o, err)
+			}
 		}
 	}
 	return nil

@@ -206,7 +206,7 @@ func (p *Pod) settleStreams(ctx context.Context, a args, r *Report) (err error) 
 			for cookie, fd := range sockets {
 				files[cookie] = fdstore.Lent(fd)
 			}
-			return p.inventory.ReplaceSockets(ctx, files)
+			return replaceSockets(ctx, p.inventory, snap, files)
 		},
 	})
 	if r.Promoted > 0 {

@@ -2,6 +2,7 @@ package process
 
 import (
 	"cmp"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"maps"
@@ -21,6 +22,9 @@ const (
 	setOwnerEx = 15
 	getOwnerEx = 16
 )
+
+// fioAsync is the ioctl(2) FIOASYNC.
+const fioAsync = 0x5452
 
 // ownerProcess is F_OWNER_PID: the signals of a descriptor go to one process.
 const ownerProcess = 1
@@ -96,7 +100,6 @@ func owners(have, want *image.Process) []change {
 // The kernel reports the descriptor through which they were enabled. Source: fcntl(2), F_SETSIG;
 // ioctl(2), FIOASYNC.
 func (x *Descriptions) signal(b *proc.Batch, p *image.Process, at map[int]int) {
-	const fioAsync = 0x5452
 	for _, o := range p.Owners {
 		if desc := at[o.FD]; o.Signal == 0 || desc == 0 || x.Want[desc-1].Flags&unix.O_ASYNC == 0 ||
 			x.Want[desc-1].Kind == image.FDFile { // a file gets the flag from its lease, which sets the descriptor
@@ -106,4 +109,16 @@ func (x *Descriptions) signal(b *proc.Batch, p *image.Process, at map[int]int) {
 			b.Call(unix.SYS_IOCTL, uint64(o.FD), fioAsync, b.Words(on)) //nolint:gosec // a descriptor
 		}
 	}
+}
+
+// RestoreOwner gives a descriptor whose socket was replaced its owner and signal again, and O_ASYNC as in flags.
+//
+// Expected errors: those of fcntl(2).
+func RestoreOwner(ctx context.Context, f *proc.Frozen, o image.FileOwner, flags int) error {
+	b, fd := f.Batch(f.Leader()), uint64(o.FD)
+	b.Call(unix.SYS_IOCTL, fd, fioAsync, b.Words(0)) // see signal
+	b.Call(unix.SYS_FCNTL, fd, setOwnerEx, b.Words(uint64(o.Type)|uint64(o.ID)<<32))
+	b.Call(unix.SYS_FCNTL, fd, setSig, uint64(o.Signal))
+	b.Call(unix.SYS_IOCTL, fd, fioAsync, b.Words(uint64(flags&unix.O_ASYNC)))
+	return b.Run(ctx)
 }

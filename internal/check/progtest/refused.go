@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/lampause/lampause/internal/podapi"
 )
 
 // refusal matches what a batch job and a cluster's events say of a checkpoint that the state of the program prevents.
@@ -17,7 +15,7 @@ var refusal = regexp.MustCompile(`(not checkpointed: |checkpoint\.abandoned).*(p
 // Refusals that last only for a moment are accepted.
 func WantNoRefusal(t testing.TB, text string, expected ...string) {
 	t.Helper()
-	expected = append([]string{podapi.ErrRetry.Error(), " has ended"}, expected...)
+	expected = append([]string{"trying again may succeed", " has ended"}, expected...)
 	for line := range strings.Lines(strings.ReplaceAll(text, "\n  ", " ")) { // a list of obstacles is indented
 		if refusal.MatchString(line) && !slices.ContainsFunc(expected, func(s string) bool { return strings.Contains(line, s) }) {
 			t.Errorf("a checkpoint was refused: %s", line)

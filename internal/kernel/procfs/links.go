@@ -32,6 +32,9 @@ type listing struct {
 	subdirs []string
 }
 
+// SearchTime is the Budget for a name that is known to exist.
+const SearchTime = 3 * time.Second
+
 // firstEntries is how many entries of a directory are read whatever the budget.
 const firstEntries = 10000
 

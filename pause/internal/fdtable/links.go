@@ -19,11 +19,8 @@ import (
 // A file that has lost the name it was opened by is deleted if all its other links are hidden ones, which go away.
 // Otherwise it is recorded under another name: a copy would not share later writes with that name.
 
-// How long one stall may search for other names.
-const (
-	searchTime       = 3 * time.Second
-	searchTimeMapped = 50 * time.Millisecond // a mapping shows no link count, and most have no other name
-)
+// searchTimeMapped is short, as a mapping shows no link count, and most have no other name.
+const searchTimeMapped = 50 * time.Millisecond
 
 // otherNames has the results of one stall's searches.
 type otherNames struct {
@@ -35,8 +32,10 @@ type otherNames struct {
 
 func newOtherNames(h *fdkind.History) *otherNames {
 	n := &otherNames{found: map[fdkind.FileKey]string{}, network: map[uint64]bool{}}
-	n.open.Budget, n.mapped.Budget = searchTime, searchTimeMapped
-	n.last, h.OtherNames = h.OtherNames, n.found
+	n.open.Budget, n.mapped.Budget = procfs.SearchTime, searchTimeMapped
+	if h != nil {
+		n.last, h.OtherNames = h.OtherNames, n.found
+	}
 	return n
 }
 

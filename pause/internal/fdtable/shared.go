@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
 )
 
@@ -68,15 +69,15 @@ func (s *Sharing) listMarks(t *Table) (map[string]bool, error) {
 			continue
 		}
 		birth, err := image.Birth(o.Path())
-		var disk []byte
+		disk := ""
 		if err == nil && filesys.KindAt(o.Path()).NetworkName() == "" { // the disks of two machines may be clones
-			disk, err = os.ReadFile("/proc/sys/kernel/random/boot_id")
-			disk = fmt.Append(disk, o.Stat.Dev)
+			disk, err = procfs.BootID()
+			disk = fmt.Sprint(disk, o.Stat.Dev)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%v: %w", o, err)
 		}
-		id, mode := fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendln(disk, "", o.Stat.Ino, birth))), ".w"
+		id, mode := fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendln(nil, disk, o.Stat.Ino, birth))), ".w"
 		if d.Flags&unix.O_ACCMODE == unix.O_RDONLY {
 			mode = ".r"
 		}

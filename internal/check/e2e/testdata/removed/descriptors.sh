@@ -14,13 +14,14 @@ step() {
 	for fd in ${reads[@]}; do read -u $fd line; echo "$line"; done
 	read -u 290 line; echo "$line"; sed -i 1d $top/todo
 	echo $1 >&291; read -u 291 line; echo "$line"
-	echo $1 >&292; echo $1 >&293; echo $1 >&294
+	echo $1 >&292; echo $1 >&293; echo $1 >&294; echo $1 >>/dev/fd/295
 } >>$top/log
 each early open; each late open
 seq 9 >todo; mkfifo fifo; yes | head -c 20M >large; exec 290<todo 291<>fifo 292<>large; echo first >&291
 cp large large2; exec 293<>large2; ln large2 $far; echo 1 >$far/first; ln $far/first $far/second; exec 294>>$far/first
+echo 1 >reopened; ln reopened $far; exec 295<reopened
 mkdir -p cwd/below; cd cwd/below
-gate 1; each early lose; rm -r $top/{fifo,large,large2,cwd} $far/first; step 1
+gate 1; each early lose; rm -r $top/{fifo,large,large2,reopened,cwd} $far/first; step 1
 gate 2; step 2
 gate 3; each late lose; step 3
 gate 4; step 4
