@@ -105,8 +105,10 @@ type Config struct {
 	// other links counts as deleted. Nil: none.
 	HiddenLinks func(open string) uint64
 	// SharedDir returns a directory that all pods of the job see and may create, or "". Deleted files that several
-	// pods have open are restored there. CaptureSend must then follow the Freeze of all pods. Nil: there is one pod.
+	// pods have open are restored there. CaptureSend must then follow the Freeze of all pods. May be nil.
 	SharedDir func() string
+	// Alone says that the job has no other pod, which could write to a deleted file while the ranks linger.
+	Alone bool
 
 	// Budget bounds the RAM copies of all ranks together, in bytes; 0 means
 	// half of the memory that is available when a checkpoint begins.

@@ -67,6 +67,7 @@ func (p *Pod) endStall(ctx context.Context) error {
 // captureSend captures everything but receive queues.
 func (p *Pod) captureSend(ctx context.Context, r *Report) (err error) {
 	o := p.cfg.snapshotOptions(p.thrift.left > 0)
+	o.Alone = p.cfg.Alone
 	if o.SharedPaths, err = p.sharing.Paths(); err != nil {
 		return err
 	}

@@ -155,4 +155,12 @@ func TestNoLingerForFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	runsFree(t, p.pid(), "after the refusal")
+
+	// The marks show that no other pod has the file.
+	marks := t.TempDir()
+	pod.sharing.Dir = func() string { return marks }
+	mustCapture(t, pod, 2, "held")
+	if err := pod.Abandon(testCtx(t), 2); err != nil {
+		t.Fatal(err)
+	}
 }

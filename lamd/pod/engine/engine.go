@@ -129,7 +129,7 @@ func New(cfg Config) (*Engine, error) {
 		pod: checkpoint.NewPod(pause.Config{
 			Job: p.Job, Pod: p.Placement.Pod, Node: p.Node, Incarnation: p.Incarnation,
 			Streams: streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Polled: p.Polled, Log: cfg.Log,
-			Temporary: []string{private}, Own: []string{private}, Scratch: cfg.Scratch, Lingered: cfg.Lingered, SharedDir: sharedDir,
+			Temporary: []string{private}, Own: []string{private}, Scratch: cfg.Scratch, Lingered: cfg.Lingered, SharedDir: sharedDir, Alone: sharedDir == nil,
 			Undone: cfg.Undone, Guard: cfg.Guard, Permit: cfg.permit, ImagesInMemory: images.InMemory(), Started: time.Now(),
 			Fatal: true, // else they run until pod-init has died too, perhaps without a lease
 		}, files, true),

@@ -86,7 +86,7 @@ func (s *Sharing) listMarks(t *Table) (map[string]bool, error) {
 	return marks, nil
 }
 
-// Paths returns where the shared ones among the marked files are to be restored.
+// Paths returns where the shared ones among the marked files are to be restored, and "" for the others.
 func (s *Sharing) Paths() (map[fdkind.FileKey]string, error) {
 	paths := map[fdkind.FileKey]string{}
 	if len(s.ids) == 0 || s.dir == "" {
@@ -104,7 +104,7 @@ func (s *Sharing) Paths() (map[fdkind.FileKey]string, error) {
 		}
 	}
 	for id, file := range s.ids {
-		if elsewhere[id] && written[id] {
+		if paths[file] = ""; elsewhere[id] && written[id] {
 			paths[file] = filepath.Join(s.dir, id)
 		}
 	}

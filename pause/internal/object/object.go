@@ -26,6 +26,8 @@ type Object struct {
 	image.Object
 	Key   fdkind.FileKey
 	Pages *memory.Copy
+
+	Unshared bool // it is known that no other pod writes to it
 }
 
 // ofPod reports whether only processes of the pod can change the object.
@@ -36,7 +38,7 @@ func (o *Object) ofPod() bool {
 	case image.ObjectMemfd:
 		return !strings.HasPrefix(o.Name, wishes.PageName) // we write to that when the stall ends
 	default:
-		return o.Kind == image.ObjectDeleted && o.SharedPath == ""
+		return o.Kind == image.ObjectDeleted && (o.Unshared || fdkind.InShm(o.Name))
 	}
 }
 

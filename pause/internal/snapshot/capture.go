@@ -26,6 +26,7 @@ type Options struct {
 	Lean                    bool             // see memory.Epoch.Start
 
 	SharedPaths map[fdkind.FileKey]string // see fdtable.Sharing
+	Alone       bool
 }
 
 // CaptureSend captures everything but receive queues; memory is still being

@@ -20,7 +20,9 @@ func (pc *podCapture) objectsOfDescriptions() {
 			continue
 		}
 		if kind, name := objectOf(d, o); kind != "" && (kind != image.ObjectShm || !pc.isPlainScratch(name, o)) {
-			d.Object = pc.add(o.Key(), image.Object{Kind: kind, Name: name, Size: o.Stat.Size, Mode: o.Stat.Mode & 0o7777, SharedPath: pc.cfg.SharedPaths[o.Key()]})
+			path, known := pc.cfg.SharedPaths[o.Key()]
+			d.Object = pc.add(o.Key(), image.Object{Kind: kind, Name: name, Size: o.Stat.Size, Mode: o.Stat.Mode & 0o7777, SharedPath: path})
+			pc.snap.Objects[d.Object-1].Unshared = pc.cfg.Alone || known && path == ""
 		}
 	}
 }
