@@ -165,8 +165,9 @@ type End struct {
 	Reason      string          `json:"reason,omitempty"`
 	Exits       []job.Exit      `json:"exits,omitempty"`
 	Keep        bool            `json:"keep,omitempty"`
-	Own         bool            `json:"own,omitempty"`   // the program ended by itself or at its user's request, and for no other cause
-	Notes       []job.Note      `json:"notes,omitempty"` // findings that came with the exits
+	Own         bool            `json:"own,omitempty"`      // the program ended by itself or at its user's request, and for no other cause
+	NoSpace     bool            `json:"no_space,omitempty"` // a disk was too full to roll its files back
+	Notes       []job.Note      `json:"notes,omitempty"`    // findings that came with the exits
 }
 
 // Retire says that the pods of an ended job are gone and its images dropped.

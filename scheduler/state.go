@@ -126,6 +126,7 @@ type Job struct {
 	Reason      string     `json:"reason,omitempty"`      // why it ended, when not by itself
 	Exits       []job.Exit `json:"exits,omitempty"`
 	Own         bool       `json:"own,omitempty"`         // see End.Own
+	NoSpace     bool       `json:"no_space,omitempty"`    // see End.NoSpace
 	KeepImages  bool       `json:"keep_images,omitempty"` // ended, and can be restarted
 	Unheard     bool       `json:"unheard,omitempty"`     // ... which is of use only if its mpirun does not learn how it ended
 	Retired     bool       `json:"retired,omitempty"`     // ended, its pods are gone and its images dropped unless kept

@@ -148,6 +148,7 @@ func (t *txn) finish(j *Job, c *End) {
 	code := j.verdict(c.Code)
 	j.Unheard = !c.Keep && j.Spec.NoQuorum > 0 && len(j.Epochs) > 0
 	j.ExitCode, j.Reason, j.Exits, j.Own, j.KeepImages = &code, c.Reason, c.Exits, c.Own, c.Keep || j.Unheard
+	j.NoSpace = c.NoSpace
 	j.State, j.Recovery, j.Suspended, j.YieldsTo, j.Silent = job.Done, nil, false, 0, ""
 	j.EndedMS = t.at
 	if code != 0 {
@@ -277,7 +278,7 @@ func (t *txn) restart(c *Restart) *apierror.Error {
 	j.Replaced = slices.DeleteFunc(slices.Clone(j.Replaced), func(r Replaced) bool { return t.s.Nodes[r.Place.Node].Boot > r.Place.Boot })
 	j.Incarnation, j.Recovery = rec.Incarnation, rec
 	j.ExitCode, j.Reason, j.Exits, j.Own, j.KeepImages, j.Unheard, j.Retired, j.Kills = nil, "", nil, false, false, false, false, 0
-	j.Unprotected, j.Missed, j.EndedMS = "", 0, 0
+	j.Unprotected, j.Missed, j.EndedMS, j.NoSpace = "", 0, 0, false
 	j.Spec.NoQuorum = 0 // it applied to the previous mpirun
 	data := map[string]any{"incarnation": j.Incarnation, "nodes": j.nodes()}
 	if c.Class != "" {

@@ -3,7 +3,6 @@ package aside
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -16,8 +15,6 @@ const (
 	marginFiles = 100
 )
 
-const noRoom = "no room to roll back the job's files"
-
 // RoomError stops a rollback for which a disk or a quota is too full. The program must not run. The checkpoint and
 // the journals stay, so the rollback can be repeated. A RoomError matches unix.ENOSPC.
 type RoomError struct {
@@ -29,8 +26,8 @@ type RoomError struct {
 // Error says how much room is needed.
 func (e *RoomError) Error() string {
 	bytes := e.Bytes + e.Bytes/20 + marginBytes // SizeText may round down
-	return fmt.Sprintf("%s: the disk and the quota of %s need %s and %d inodes free; make room, and restart the job",
-		noRoom, e.Dir, job.SizeText(bytes), e.Files+marginFiles)
+	return fmt.Sprintf("no room to roll back the job's files: the disk and the quota of %s need %s and %d inodes free; make room, and restart the job",
+		e.Dir, job.SizeText(bytes), e.Files+marginFiles)
 }
 
 // Is makes the error count as a full disk.
@@ -41,10 +38,6 @@ func (*RoomError) ExitCode() int { return job.ExitConflict }
 
 // LacksRoom reports whether err has a *RoomError.
 func LacksRoom(err error) bool { return errors.As(err, new(*RoomError)) }
-
-// QuotesRoomError reports whether a message has the text of a RoomError. It serves to choose the advice for a job that a
-// cluster has ended, as only the text of the reason is stored.
-func QuotesRoomError(message string) bool { return strings.Contains(message, noRoom) }
 
 // ExplainFull turns the error of a full disk or quota into a *RoomError, and returns any other error as it is.
 func ExplainFull(err error, dir string, bytes int64) error {

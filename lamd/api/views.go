@@ -86,7 +86,7 @@ func wall(atMS int64) time.Time {
 func detailView(st *scheduler.State, j *scheduler.Job) control.JobDetail {
 	d := control.JobDetail{
 		Job: jobView(st, j), Spec: j.Spec, Key: j.Key, Pace: j.Pace, Incarnation: j.Incarnation, Book: st.Book(j),
-		Epochs: []control.EpochInfo{}, Bills: []control.Bill{}, Reason: j.Reason, Exits: j.Exits, Own: j.Own,
+		Epochs: []control.EpochInfo{}, Bills: []control.Bill{}, Reason: j.Reason, Exits: j.Exits, Own: j.Own, NoSpace: j.NoSpace,
 		Notes: job.Texts(j.Notes), Callbacks: failedCallbacks(j), SharedNodes: st.SharedNodes(j), YieldsTo: j.YieldsTo,
 	}
 	if d.Reason == "" {

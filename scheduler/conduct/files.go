@@ -109,17 +109,18 @@ func (c *conductor) failFiles(p job.PodIndex, what string, fail *apierror.Error)
 		c.lose(p, c.rec.r.IsLost(p), what, fail)
 		return
 	}
+	noSpace := fail.Code == apierror.NoSpace
 	if c.rec.refused = true; c.j.Newest() == nil {
-		c.finish(scheduler.End{Code: fail.Exit, Reason: "not started again after a loss before its first checkpoint (check the files that it has left before you run it again): " + fail.Text})
+		c.finish(scheduler.End{Code: fail.Exit, NoSpace: noSpace, Reason: "not started again after a loss before its first checkpoint (check the files that it has left before you run it again): " + fail.Text})
 		return
 	}
-	c.finish(scheduler.End{Code: fail.Exit, Keep: true, Reason: fmt.Sprintf(
+	c.finish(scheduler.End{Code: fail.Exit, Keep: true, NoSpace: noSpace, Reason: fmt.Sprintf(
 		"not restarted%s: %s: %s", advice(fail, "choose --keep-changed or --set-aside-changed, or start afresh"), c.podText(p), fail.Text)})
 }
 
 // advice returns the user's choices about changed files, unless only the text of the pod's refusal says what to do.
 func advice(fail *apierror.Error, choices string) string {
-	if fail.Code == apierror.Refused {
+	if fail.Code == apierror.Refused || fail.Code == apierror.NoSpace {
 		return ""
 	}
 	return " (" + choices + ")"

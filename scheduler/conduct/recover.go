@@ -325,7 +325,7 @@ func (c *conductor) restore(p job.PodIndex) {
 		case f.Exit == job.ExitConflict:
 			r.refused = true
 			choices := advice(f, "put the old files back"+c.j.Label().Hint(" and run `lam restart %v`", c.id)+", or add --keep-changed")
-			c.finish(scheduler.End{Code: f.Exit, Keep: true, Reason: fmt.Sprintf("not resumed from epoch %d%s: %s: %s", r.r.Epoch, choices, c.podText(p), f.Text)})
+			c.finish(scheduler.End{Code: f.Exit, Keep: true, NoSpace: f.Code == apierror.NoSpace, Reason: fmt.Sprintf("not resumed from epoch %d%s: %s: %s", r.r.Epoch, choices, c.podText(p), f.Text)})
 		default:
 			c.lose(p, true, "restore", f)
 		}

@@ -310,8 +310,10 @@ func failure(err error) error {
 		code = apierror.NotNow
 	case errors.Is(err, job.ErrConflict):
 		return apierror.New(code, "%w", err).WithExit(job.ExitConflict)
-	case errors.As(err, new(*helper.MissingError)), aside.LacksRoom(err):
+	case errors.As(err, new(*helper.MissingError)):
 		return apierror.New(apierror.Refused, "%w", err).WithExit(job.ExitConflict)
+	case aside.LacksRoom(err):
+		return apierror.New(apierror.NoSpace, "%w", err).WithExit(job.ExitConflict)
 	case apierror.FullDisk(err):
 		code = apierror.NoSpace
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
@@ -207,6 +208,9 @@ func (a *App) awaitRefusal(ctx context.Context, id job.ID) error {
 	for err == nil && j.State == job.Recovering {
 		time.Sleep(poll)
 		j, err = c.Job(ctx, id)
+	}
+	if err == nil && j.NoSpace {
+		return apierror.New(apierror.NoSpace, "job %v: %s", id, j.Reason).WithExit(job.ExitConflict)
 	}
 	if err == nil && j.ExitCode != nil && *j.ExitCode == job.ExitConflict {
 		return WithExit(job.ExitConflict, fmt.Errorf("job %v: %s", id, j.Reason))

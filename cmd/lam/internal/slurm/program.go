@@ -14,7 +14,6 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/wait"
@@ -37,11 +36,11 @@ type nodesProgram struct {
 	files        map[int]*outputFile        // see OnNodes.connect
 	lostMajority func(context.Context) bool // see mute
 
-	gone   chan struct{} // closed when the program is lost: what is left of it can be stored until Close
-	ended  chan struct{} // closed when nothing of it is left; then these are set
-	status unix.WaitStatus
-	lost   bool   // it did not end by itself
-	reason string // the cluster's, if it was lost
+	gone    chan struct{} // closed when the program is lost: what is left of it can be stored until Close
+	ended   chan struct{} // closed when nothing of it is left; then these are set
+	status  unix.WaitStatus
+	lost    bool  // it did not end by itself
+	noSpace error // the refusal, if a disk was too full to roll its files back
 }
 
 // follow runs mpirun until the job ends.
@@ -66,7 +65,9 @@ func (r *nodesProgram) follow(ctx context.Context, mpirun func(context.Context) 
 	if err == nil && detail.Spec.Preflight && code == job.ExitUsage { // another run would end alike
 		return
 	}
-	r.reason = detail.Reason
+	if detail.NoSpace {
+		r.noSpace = apierror.New(apierror.NoSpace, "%s", detail.Reason).WithExit(job.ExitConflict)
+	}
 	if r.lost = err != nil || !detail.Own; r.lost && code == 128+int(unix.SIGKILL) {
 		r.status, r.lost = unix.WaitStatus(unix.SIGKILL), false // like an OOM kill: it did not end by itself either
 	}
@@ -318,8 +319,8 @@ func (r *nodesProgram) Wait(ctx context.Context) (unix.WaitStatus, error) {
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	case <-r.gone:
-		if aside.QuotesRoomError(r.reason) {
-			return 0, &apierror.Exit{Code: job.ExitConflict, Err: conflictError{errors.New(r.reason)}}
+		if r.noSpace != nil {
+			return 0, conflictError{r.noSpace}
 		}
 		if r.status.ExitStatus() == job.ExitConflict { // mpirun has listed the files; another run would end alike
 			return 0, &apierror.Exit{Code: job.ExitConflict, Err: job.ErrConflict}

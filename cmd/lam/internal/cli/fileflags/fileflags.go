@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -123,7 +122,7 @@ func ChoiceArgs(on job.OnConflict) []string {
 // Explain adds the user's choices to the error of a restart that was refused because of changed files; other
 // errors are returned as they are. afresh is the last line, which says how to start from the beginning.
 func Explain(err error, afresh string) error {
-	if apierror.ExitCode(err) != job.ExitConflict || errors.As(err, new(*helper.MissingError)) || aside.QuotesRoomError(err.Error()) {
+	if apierror.ExitCode(err) != job.ExitConflict || errors.As(err, new(*helper.MissingError)) || apierror.FullDisk(err) {
 		return err
 	}
 	return fmt.Errorf("%w\nNot restarted; the checkpoint is still usable. Repeat the command with one of:\n  --keep-changed       %s\n  --set-aside-changed  %s\n%s",
