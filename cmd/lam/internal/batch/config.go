@@ -49,8 +49,8 @@ type Config struct {
 	// Observe, unless nil, is called when the program runs, and with the results of Carry. The step may be nil
 	// then, or removed from the disk.
 	Observe func(step *ledger.Step, end *End)
-	// Witness, unless nil, remembers what the ledger should hold.
-	Witness Witness
+	// JobList, unless nil, remembers what the ledger should hold.
+	JobList JobList
 	// Successor, unless nil, submits a job that resumes this one, where the site refuses a requeue. It returns its id.
 	Successor func(context.Context) (string, error)
 

@@ -20,8 +20,8 @@ import (
 // This file deals with a ledger that somebody has removed: a waiting job refuses to start again, and a running one
 // repairs the ledger.
 
-// Witness remembers outside of a ledger what jobs have stored in it.
-type Witness interface {
+// JobList remembers outside of a ledger what jobs have stored in it.
+type JobList interface {
 	// Began reports whether an earlier run of the job has left the step for this run.
 	Began(step *ledger.Step) bool
 	// Unfinished reports whether the ledger that the heir j names should have a program to continue.
@@ -46,11 +46,11 @@ func (cfg *Config) checkInherited(j system.Job) error {
 	if err := cfg.checkSuccessor(j); err != nil {
 		return err
 	}
-	if j.Heir == "" || cfg.Witness == nil || cfg.Afresh || system.RulesOf(cfg.System).HasSandbox() {
+	if j.Heir == "" || cfg.JobList == nil || cfg.Afresh || system.RulesOf(cfg.System).HasSandbox() {
 		return nil
 	}
 	dir := filepath.Join(cfg.Dir, j.ID)
-	if ledger.HasSteps(dir) || !j.Chained && ledger.HasSteps(filepath.Join(cfg.Dir, j.Heir)) || !cfg.Witness.Unfinished(j, dir) {
+	if ledger.HasSteps(dir) || !j.Chained && ledger.HasSteps(filepath.Join(cfg.Dir, j.Heir)) || !cfg.JobList.Unfinished(j, dir) {
 		return nil
 	}
 	return refuseVanished(dir)
@@ -69,7 +69,7 @@ func (c evidence) checkVanished(ctx context.Context) error {
 	recorded, lost := host.HasBytes(s.RecordFile()), s.LostImages()
 	if !recorded {
 		orphans = c.findJournals()
-		lost = len(orphans) > 0 || c.Witness != nil && (c.Witness.Began(s) || s.Ledger.Job.ID == "" && c.Witness.Signed(c.signature()))
+		lost = len(orphans) > 0 || c.JobList != nil && (c.JobList.Began(s) || s.Ledger.Job.ID == "" && c.JobList.Signed(c.signature()))
 	}
 	switch {
 	case !lost:
@@ -89,12 +89,12 @@ func (c evidence) checkVanished(ctx context.Context) error {
 		c.Shell = nil // no batch script is to be ended
 	}
 	s.NoteNotRequeued(vanishedError(s.Dir).Error())
-	_, c.step = s.Close(), nil // the witnesses stay as they are
+	_, c.step = s.Close(), nil // the list of jobs and the journal stay as they are
 	return err
 }
 
 // signature names the file by which a journal says whose it is. Journals lie beside the working directory, so they
-// outlast its tidying, and bear witness also without a list of jobs.
+// outlast its tidying, and show the earlier run also without a list of jobs.
 func (c evidence) signature() string {
 	j := &c.step.Ledger.Job
 	owner := j.Identity.Origin
@@ -108,11 +108,11 @@ func (c evidence) signature() string {
 
 // sign leaves the signature outside of the ledger, once the step has a record.
 func (c evidence) sign(places []string) {
-	if c.Witness != nil && c.step.Ledger.Job.ID == "" {
-		c.step.Record.Signature = c.Witness.Sign(c.signature())
+	if c.JobList != nil && c.step.Ledger.Job.ID == "" {
+		c.step.Record.Signature = c.JobList.Sign(c.signature())
 	}
 	for _, dir := range places {
-		_ = os.WriteFile(filepath.Join(dir, c.signature()), nil, 0o600) // the list of jobs is a second witness
+		_ = os.WriteFile(filepath.Join(dir, c.signature()), nil, 0o600) // the list of jobs remembers the step, too
 	}
 }
 

@@ -40,7 +40,7 @@ func (t *Tracker) Attach(ctx context.Context, cfg batch.Config) batch.Config {
 	if inSlurm {
 		cfg.Successor = func(ctx context.Context) (string, error) { return t.successor(ctx, slurm.ID()) }
 	}
-	cfg.Witness = IndexOf(t.Getenv)
+	cfg.JobList = IndexOf(t.Getenv)
 	cfg.Observe = func(step *ledger.Step, end *batch.End) {
 		if step == nil || step.Ledger.Job.ID == "" {
 			return

@@ -46,7 +46,7 @@ func (x Index) confirms(test func() bool) bool {
 	}), errStored)
 }
 
-// Began implements batch.Witness.
+// Began implements batch.JobList.
 func (x Index) Began(step *ledger.Step) bool {
 	j, dir, name := step.Ledger.Job, step.Ledger.Dir, step.Name
 	return j.ID != "" && x.confirms(func() bool {
@@ -79,7 +79,7 @@ func (x Index) newest(match func(dir string) bool) (last entry) {
 	return last
 }
 
-// Unfinished implements batch.Witness. Users also choose names for ledgers that do not exist yet, but hardly those
+// Unfinished implements batch.JobList. Users also choose names for ledgers that do not exist yet, but hardly those
 // of a server's jobs.
 func (x Index) Unfinished(j system.Job, dir string) bool {
 	kind := system.ParseName(j.ID).Kind
@@ -93,7 +93,7 @@ func (x Index) Unfinished(j system.Job, dir string) bool {
 	})
 }
 
-// Sign implements batch.Witness.
+// Sign implements batch.JobList.
 func (x Index) Sign(name string) string {
 	path := filepath.Join(string(x), name)
 	if !x.confirms(func() bool { return os.MkdirAll(string(x), 0o700) == nil && os.WriteFile(path, nil, 0o600) == nil }) {
@@ -102,7 +102,7 @@ func (x Index) Sign(name string) string {
 	return path
 }
 
-// Signed implements batch.Witness.
+// Signed implements batch.JobList.
 func (x Index) Signed(name string) bool {
 	return x.confirms(func() bool {
 		_, err := os.Stat(filepath.Join(string(x), name))
