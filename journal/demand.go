@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/progress"
+	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/planner"
 )
@@ -23,6 +24,7 @@ type demand struct {
 	freed    int64 // bytes of the job's new files, which are removed
 	moved    int64 // the most bytes that exist twice while the end of one file is set aside
 	items    int64 // in the store
+	mapped   int64 // bytes of mapped files that may have changed without a new time; they are named, but refuse nothing
 }
 
 // itemBytes is what an item in the store takes beyond its data: a manifest, and part of a block.
@@ -38,7 +40,7 @@ func (d *demand) setAside(bytes, cut int64) {
 // explain returns the refusal that names the demand.
 func (d *demand) explain(s *space, r room) *aside.RoomError {
 	bytes := d.copies + d.restored - d.freed + max(d.moved, r.headroom(d.copies)) + d.items*itemBytes
-	return &aside.RoomError{Dir: path.Dir(s.v.place.path), Bytes: max(0, bytes), Files: 2 * d.items}
+	return &aside.RoomError{Dir: path.Dir(s.v.place.path), Bytes: max(0, bytes) + d.mapped, Files: 2 * d.items}
 }
 
 // compare refuses a demand that exceeds the free room.
@@ -47,7 +49,7 @@ func (d *demand) compare(s *space) error {
 		return nil
 	}
 	r := s.room()
-	if refusal := d.explain(s, r); refusal.Bytes > r.Bytes.Free || refusal.Files > r.Files.Free {
+	if refusal := d.explain(s, r); refusal.Bytes-d.mapped > r.Bytes.Free || refusal.Files > r.Files.Free {
 		return refusal
 	}
 	return nil
@@ -92,6 +94,11 @@ func (x estimator) check() error {
 
 func (x estimator) estimate() *demand {
 	d := &demand{}
+	if s := x.survey; len(s.layers) > 0 {
+		if logs, err := s.v.readOutside(s.layers[0].e.n); err == nil { // else the rollback fails
+			d = estimateOutside(s.v, logs.files, s.layers[0].e.n)
+		}
+	}
 	for id, f := range x.listFiles() {
 		switch writer := x.writers[id]; {
 		case writer == aside.Other:
@@ -171,12 +178,27 @@ func (l *layer) countDiscarded(f located) (bytes int64) {
 	return bytes
 }
 
-// estimateOutside finds the demand of the files outside. Their copies go to the journal's disk, where they free nothing.
-func estimateOutside(files []*outsideFile, on job.OnConflict) *demand {
+// estimateOutside finds the demand of the files outside, and of the mapped files that the image restores. Their copies
+// go to the journal's disk, where they free nothing.
+func estimateOutside(v *volume, files []*outsideFile, to job.Epoch) *demand {
 	d := &demand{}
 	for _, f := range files {
-		if do := planner.Decide(f.facts(), on); do.Action == planner.RollBack && do.Writer != aside.Job && !f.forEngine() {
-			d.setAside(f.now.File.Size-f.base.File.Size, 0)
+		name, do, bytes := string(f.now.Path), planner.Decide(f.facts(), v.j.onConflict), int64(0)
+		switch {
+		case f.scratch == scratchdir.Stored, aside.Disposable(name):
+		case f.imaged && !savedWhole(v, to, f.now.File.ID):
+			bytes = f.now.File.Size
+		case !f.forEngine() && do.Action == planner.RollBack && do.Writer != aside.Job:
+			bytes = f.now.File.Size - f.base.File.Size
+		}
+		if bytes <= 0 || v.asideStore().Exceeds(bytes) {
+			continue
+		}
+		found, _ := look(unix.AT_FDCWD, name) // else it takes nothing
+		if bytes = min(bytes, found.takes()); f.now.File == f.first {
+			d.mapped, d.items = d.mapped+bytes, d.items+1
+		} else {
+			d.setAside(bytes, 0)
 		}
 	}
 	return d

@@ -166,7 +166,7 @@ func (v *volume) backOutside(ctx context.Context, to job.Epoch) (notes []job.Not
 		return nil, err
 	}
 	notes = append(logs.notes, v.recheckOutside(logs.files)...)
-	if err := estimateOutside(logs.files, v.j.onConflict).check(&v.space); err != nil {
+	if err := estimateOutside(v, logs.files, to).check(&v.space); err != nil {
 		return nil, err
 	}
 	if err := v.discard(v.place.fd, outsideStop); err != nil { // else another attempt takes our changes for those of others

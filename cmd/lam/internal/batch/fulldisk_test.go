@@ -21,8 +21,7 @@ import (
 const fullDiskPrelude = `export TOP=$PWD HOME=$PWD; mkdir disk/job; cd disk/job; echo first >results
 await() { until eval "$1"; do sleep 0.05; done; }
 gate() { : >$TOP/gate$1.reached; await "[ -e $TOP/gate$1 ]"; }; export -f await gate
-start() { rm -f $TOP/*.reached; lam batch --files-exempt 'gate*' $flags bash -c "$open
-gate 1; $work; gate 2" >>${log:-/dev/null} 2>$TOP/err & }
+start() { rm -f $TOP/*.reached; lam batch --files-exempt 'gate*' $flags bash -c "${program:-gate 1; $work; gate 2}" >>${log:-/dev/null} 2>$TOP/err & }
 store() { start; await '[ -e $TOP/gate1.reached ]'; kill $!; wait; }
 work() { : >$TOP/gate1; start; await '[ -e $TOP/gate2.reached ]'; }
 crash() { sleep 0.3; kill -9 $!; wait; sleep 0.5; : >$TOP/gate2; }
@@ -50,6 +49,9 @@ func TestRestartOnAFullDisk(t *testing.T) {
 			`seq 500000 >>results; work='exec 3<>results; head -1 results >seen; echo later >&3'; store; work; retry 500000; cat seen`,
 			"65\n0\nfirst\n",
 		},
+		"mapped": {`yes | head -c 10M >array; export SOURCE='import mmap, subprocess
+f = open("array", "r+b"); m = mmap.mmap(f.fileno(), 0); gate = lambda n: subprocess.run(["bash", "-c", "gate " + n])
+gate("1"); m[0] += 1; gate("2")'; program='python3 -c "$SOURCE"'; store; work; retry 0; head -1 array`, "65\n0\nz\n"},
 		"after a failed checkpoint": {`flags="--lam-dir=$TOP/images"; store; cat /dev/zero >$TOP/images/filler
 flags+=" --lam-interval=1s"; truncate -s -64K $TOP/images/filler; start; await 'grep -q "not checkpointed" $TOP/err'
 : >$TOP/gate1; await '[ -e $TOP/gate2.reached ]'; rm $TOP/images/filler; retry 0` + count, once},
