@@ -45,6 +45,7 @@ func Parse(args []string, own *pflag.FlagSet, siteFlag func(name, next string) b
 			rest := strings.TrimLeft(word[1:], bareShort)
 			complete = len(rest) != 1 || rest == "k"
 		case complete:
+		case name == "wrap": // the help of sbatch shows its value as optional, but it is not
 		case flag != nil:
 			complete = flag.NoOptDefVal != ""
 		default:

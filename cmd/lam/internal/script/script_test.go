@@ -24,7 +24,7 @@ func TestParse(t *testing.T) {
 		"--unknown job":                         "--unknown=job||",
 		"--wrap true -J --lam-dir":              "-J --lam-dir||",
 	} {
-		c, err := Parse(strings.Fields(line), own, func(name, _ string) bool { return name == "site" })
+		c, err := Parse(strings.Fields(line), own, func(name, _ string) bool { return name == "site" || name == "wrap" })
 		if got := strings.Join(c.Options, " ") + "|" + strings.Join(c.Own, " ") + "|" + strings.Join(c.Script, " "); err != nil || got != want {
 			t.Errorf("%s: %s, %v; want %s", line, got, err, want)
 		}
