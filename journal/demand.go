@@ -20,6 +20,7 @@ import (
 // changes a file. If the disk fills up all the same, the rollback stops, and keeps its records for another attempt.
 type demand struct {
 	copies   int64 // bytes that are set aside, beyond those that are cut off from their files
+	repeated int64 // the other bytes that are set aside; they take room once the job writes them again
 	restored int64 // bytes that files get back
 	freed    int64 // bytes of the job's new files, which are removed
 	moved    int64 // the most bytes that exist twice while the end of one file is set aside
@@ -33,14 +34,23 @@ const itemBytes = 8 << 10
 // setAside counts a copy of some bytes, of which the last cut ones then leave their file.
 func (d *demand) setAside(bytes, cut int64) {
 	if bytes > 0 {
-		d.copies, d.moved, d.items = d.copies+bytes-cut, max(d.moved, cut), d.items+1
+		d.copies, d.repeated, d.moved, d.items = d.copies+bytes-cut, d.repeated+cut, max(d.moved, cut), d.items+1
 	}
 }
 
-// explain returns the refusal that names the demand.
+// countBytes returns what must be free for the rollback, and for the job to get as far as it was.
+func (d *demand) countBytes(r room) int64 {
+	rollback := d.restored - d.freed + max(d.moved, r.headroom(d.copies))
+	return d.copies + max(rollback, d.repeated) + d.items*itemBytes
+}
+
+// explain returns the refusal. With the room that it names, the job also has what is free now for its further work.
 func (d *demand) explain(s *space, r room) *aside.RoomError {
-	bytes := d.copies + d.restored - d.freed + max(d.moved, r.headroom(d.copies)) + d.items*itemBytes
-	return &aside.RoomError{Dir: path.Dir(s.v.place.path), Bytes: max(0, bytes) + d.mapped, Files: 2 * d.items}
+	bytes := d.countBytes(r)
+	if bytes > r.Bytes.Free {
+		bytes += r.Bytes.Free
+	}
+	return &aside.RoomError{Dir: path.Dir(s.v.place.path), Bytes: bytes + d.mapped, Files: 2 * d.items}
 }
 
 // compare refuses a demand that exceeds the free room.
@@ -48,9 +58,8 @@ func (d *demand) compare(s *space) error {
 	if *d == (demand{}) { // spares the question to a quota server
 		return nil
 	}
-	r := s.room()
-	if refusal := d.explain(s, r); refusal.Bytes-d.mapped > r.Bytes.Free || refusal.Files > r.Files.Free {
-		return refusal
+	if r := s.room(); d.countBytes(r) > r.Bytes.Free || 2*d.items > r.Files.Free {
+		return d.explain(s, r)
 	}
 	return nil
 }
@@ -106,8 +115,10 @@ func (x estimator) estimate() *demand {
 			x.addContents(d, f, writer)
 		case writer == aside.Job:
 			d.freed += f.takes()
-		case f.stamp().Size > 0: // a link sets it aside
-			d.items++
+		case f.stamp().Size > 0 && !x.survey.v.asideStore().Exceeds(f.takes()): // a link sets it aside
+			if d.items++; x.survey.writtenIn(x.survey.layers, id) { // else the job is not known to write it again
+				d.repeated += f.takes()
+			}
 		}
 	}
 	return d

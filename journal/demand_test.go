@@ -93,12 +93,41 @@ func TestRollbackUnderQuota(t *testing.T) {
 	for i, limit := range []amount{{bytes: used.bytes + 1<<20}, {files: used.files + 1}} {
 		q.bytes, q.files = limit.bytes, limit.files
 		_, err := r.j.Back(t.Context(), 1, fmt.Sprint(i))
-		if !errors.Is(err, unix.ENOSPC) || !strings.Contains(err.Error(), "need 3.3MB and 102 inodes free") {
+		if !errors.Is(err, unix.ENOSPC) || !strings.Contains(err.Error(), []string{"need 4.4MB", "and 102 inodes free"}[i]) {
 			t.Fatalf("%+v: %v", limit, err)
 		}
 	}
 	q.bytes, q.files = used.bytes+2<<20+64<<10, 0
 	r.silently(1, "with room", want)
+}
+
+// What is set aside stays on the disk while the job writes it again. With the named room the job has as much left as before.
+func TestRoomForRepeatedWork(t *testing.T) {
+	r := newWatchedRig(t)
+	q := r.limit(r.j, 0, 0)
+	r.create("a", "first")
+	r.create("b", "first")
+	r.begin(1)
+	work := func() {
+		for _, name := range []string{"a", "b", "new"} {
+			r.put(name, unix.O_WRONLY|unix.O_APPEND|unix.O_CREAT, noise(2<<20))
+		}
+	}
+	work()
+	r.settle()
+	const free = 3 << 20
+	q.bytes = q.used().bytes + free
+	_, err := r.j.Back(t.Context(), 1, "full")
+	refusal, ok := errors.AsType[*aside.RoomError](err)
+	if !ok {
+		t.Fatal(err)
+	}
+	q.bytes = q.used().bytes + refusal.Bytes
+	r.back(1, "with room")
+	r.j.wg.Wait()
+	if work(); q.bytes-q.used().bytes < free-64<<10 {
+		t.Errorf("%d bytes are left", q.bytes-q.used().bytes)
+	}
 }
 
 // The disk fills up at every step of a playback over two epochs.

@@ -84,6 +84,7 @@ type Job struct {
 	Submitted time.Time `json:"submitted,omitzero"`
 	Ended     time.Time `json:"ended,omitzero"`
 
+	NoSpace     bool   `json:"no_space,omitempty"`      // it ended as a disk was too full to roll its files back
 	FilesAtRisk string `json:"files_at_risk,omitempty"` // why its files cannot be rolled back to Epoch
 }
 
@@ -101,7 +102,6 @@ type JobDetail struct {
 	Reason      string           `json:"reason,omitempty"` // why it failed or is unprotected
 	Exits       []job.Exit       `json:"exits,omitempty"`
 	Own         bool             `json:"own,omitempty"`          // the end is the program's, or its user's wish: nothing else cut it short
-	NoSpace     bool             `json:"no_space,omitempty"`     // it ended as a disk was too full to roll its files back
 	Notes       []string         `json:"notes,omitempty"`        // what recoveries could not put back, worst first
 	Callbacks   []string         `json:"callbacks,omitempty"`    // those of the notes that are about callbacks which failed
 	YieldsTo    job.ID           `json:"yields_to,omitempty"`    // the urgent job for which its ranks stand still

@@ -60,7 +60,7 @@ func jobView(st *scheduler.State, j *scheduler.Job) control.Job {
 	v := control.Job{
 		Job: j.ID, Name: j.Spec.Name, State: j.Shown(), Ranks: j.Spec.Processes(), Nodes: []job.NodeID{},
 		Recoveries: j.Recoveries, Restarts: j.Restarts, Placement: j.Placement(), ExitCode: j.ExitCode, Protected: st.Protected(j),
-		Exposed: j.Exposed(), FilesAtRisk: j.FilesAtRisk(), Blocked: j.Blocked(), Moves: j.Moves, Moving: j.State == job.Recovering && j.Recovery != nil && j.Recovery.Live != 0,
+		Exposed: j.Exposed(), FilesAtRisk: j.FilesAtRisk(), NoSpace: j.NoSpace, Blocked: j.Blocked(), Moves: j.Moves, Moving: j.State == job.Recovering && j.Recovery != nil && j.Recovery.Live != 0,
 	}
 	if e := j.Newest(); e != nil {
 		v.Epoch = e.Epoch
@@ -86,7 +86,7 @@ func wall(atMS int64) time.Time {
 func detailView(st *scheduler.State, j *scheduler.Job) control.JobDetail {
 	d := control.JobDetail{
 		Job: jobView(st, j), Spec: j.Spec, Key: j.Key, Pace: j.Pace, Incarnation: j.Incarnation, Book: st.Book(j),
-		Epochs: []control.EpochInfo{}, Bills: []control.Bill{}, Reason: j.Reason, Exits: j.Exits, Own: j.Own, NoSpace: j.NoSpace,
+		Epochs: []control.EpochInfo{}, Bills: []control.Bill{}, Reason: j.Reason, Exits: j.Exits, Own: j.Own,
 		Notes: job.Texts(j.Notes), Callbacks: failedCallbacks(j), SharedNodes: st.SharedNodes(j), YieldsTo: j.YieldsTo,
 	}
 	if d.Reason == "" {

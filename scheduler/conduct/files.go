@@ -114,8 +114,12 @@ func (c *conductor) failFiles(p job.PodIndex, what string, fail *apierror.Error)
 		c.finish(scheduler.End{Code: fail.Exit, NoSpace: noSpace, Reason: "not started again after a loss before its first checkpoint (check the files that it has left before you run it again): " + fail.Text})
 		return
 	}
+	hint := ""
+	if noSpace {
+		hint = c.j.Label().Hint(" with `lam restart %v`", c.id)
+	}
 	c.finish(scheduler.End{Code: fail.Exit, Keep: true, NoSpace: noSpace, Reason: fmt.Sprintf(
-		"not restarted%s: %s: %s", advice(fail, "choose --keep-changed or --set-aside-changed, or start afresh"), c.podText(p), fail.Text)})
+		"not restarted%s: %s: %s", advice(fail, "choose --keep-changed or --set-aside-changed, or start afresh"), c.podText(p), fail.Text+hint)})
 }
 
 // advice returns the user's choices about changed files, unless only the text of the pod's refusal says what to do.

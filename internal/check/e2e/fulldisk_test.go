@@ -44,7 +44,7 @@ func TestRecoveryOnAFullDisk(t *testing.T) {
 	onSmallDisk(t, "1h", "exec 3>>results; head -c 30M raw >&3", func(c *cluster, r *run, sh func(string) string) {
 		refused := func(r *run) {
 			r.endsWith(job.ExitConflict)
-			if said := r.err.String(); !strings.Contains(said, "need 34.1MB") || strings.Contains(said, "--keep-changed") {
+			if said := r.err.String(); !regexp.MustCompile(`need 4\d\.\dMB`).MatchString(said) || strings.Contains(said, "--keep-changed") {
 				t.Errorf("the refusal says:\n%s", said)
 			}
 		}
@@ -52,7 +52,7 @@ func TestRecoveryOnAFullDisk(t *testing.T) {
 		refused(r)
 		c.must("/bin/touch", "b")
 		refused(c.startCommand(time.Minute, "lam", "restart", "1"))
-		sh("truncate -s 30M raw")
+		sh("truncate -s 30M raw; lam jobs | grep STOPPED")
 		c.startCommand(time.Minute, "lam", "restart", "1", "--attach").endsWith(0)
 		if got := sh("wc -c <results"); got != "31457286\n" {
 			t.Errorf("the results have %s bytes", got)

@@ -27,14 +27,22 @@ func (cfg *Config) refuseOnFullDisk(ctx context.Context, step *ledger.Step, err 
 	if stored.step == nil || len(stored.step.Record.Runs) == 0 {
 		return err
 	}
-	if !aside.LacksRoom(err) { // the rollback of the files has not begun
+	if refusal, ok := errors.AsType[*aside.RoomError](err); ok {
+		err = refusal // it says all that the user needs
+	} else { // the rollback of the files has not begun
 		var from job.Epoch
 		if epochs, _ := stored.step.Newest(); len(epochs) > 0 {
 			from = epochs[0]
 		}
 		err = errors.Join(err, cmp.Or(journal.CheckRoom(ctx, stored.step.Record.Files, from), explainFailedWrite(err, cfg.Dir)))
 	}
-	return ledger.Refusal{Err: fmt.Errorf("not restarted%s: %w", stored.resumeHint(), err)}
+	err = ledger.Refusal{Err: fmt.Errorf("not restarted%s: %w", stored.resumeHint(), err)}
+	if stored.step.Ledger.Job.ID == "" {
+		cfg.Shell = nil // no batch script is to be ended
+	} else if step == nil && cfg.Observe != nil { // the job's log may have no room for the message
+		cfg.Observe(stored.step, &End{Err: err})
+	}
+	return err
 }
 
 // explainFailedWrite says what to do about a full disk. The records below dir need only the margin of a RoomError.

@@ -38,7 +38,7 @@ func TestRestartOnAFullDisk(t *testing.T) {
 	const count, once = "; wc -l <results", "65\n0\n500001\n"
 	runOnSmallDisk(t, map[string][2]string{
 		"appended":           {`store; work; retry 500000` + count, once},
-		"no byte free":       {`store; work; retry 0` + count, once},
+		"no byte free":       {`store; work; crash; leave 0; run; grep 'script is ended' $TOP/err; leave $(needed); run` + count, once},
 		"within the reserve": {`store; work; crash; leave 4000000; run` + count, "0\n500001\n"},
 		"no inode free":      {`store; work; crash; mkdir ../many; seq -f ../many/%g 2000 | xargs touch 2>&-; run; rm -r ../many; run` + count, once},
 		"no checkpoint":      {`work; retry 500000` + count, once},
@@ -64,7 +64,9 @@ func TestCheckpointAfterLoss(t *testing.T) {
 	const rest = `await '[ -e .lam/*/*/2/COMMITTED ]'; crash; run; cat results`
 	const reduce = `fallocate -l 60M raw; work='wc -c <raw >>results; rm raw'; store; `
 	runOnSmallDisk(t, map[string][2]string{
-		"no room":         {reduce + `work; ` + rest, "0\nfirst\n62914560\n"},
+		"no room": {reduce + `work; ` + rest, "0\nfirst\n62914560\n"},
+		"listed": {`list() { lam jobs --batch --lam-dir .lam | grep -ow 'YES\|AT_RISK'; }; store; work; crash
+list; rm ../.lampause-*/epoch-1/whole; list; rm -r ../.lampause-*; list`, "YES\nAT_RISK\nAT_RISK\n"},
 		"journal removed": {`work='echo second >>results'; store; work; rm -r ../.lampause-*; ` + rest, "0\nfirst\nsecond\n"},
 	})
 }

@@ -206,7 +206,7 @@ func (j *Job) readStep(s *ledger.Stored) {
 	if s.Epoch == 0 {
 		return
 	}
-	j.loss = cmp.Or(j.loss, journal.ReadLoss(r.Files, s.Epoch))
+	j.loss = cmp.Or(j.loss, readLoss(s))
 	m := r.Marks[s.Epoch]
 	if st, err := os.Stat(filepath.Join(s.Dir, ledger.RecordName)); err == nil && m.Time.IsZero() { // of a release
 		m.Time = st.ModTime()
@@ -214,6 +214,19 @@ func (j *Job) readStep(s *ledger.Stored) {
 	if j.Checkpoint == nil || m.Time.After(j.Checkpoint.Time) {
 		j.Checkpoint = &Checkpoint{s.Epoch, m.Time, max(0, time.Since(m.Time)).Round(time.Second), m.Bytes}
 	}
+}
+
+// readLoss returns what the journals lack for a rollback to the checkpoint of a program.
+func readLoss(s *ledger.Stored) job.JournalLoss {
+	files := s.Record.Files
+	if found, _, err := journal.Existing(files); err != nil || len(found) > 0 || len(files.Dirs) == 0 {
+		return journal.ReadLoss(files, s.Epoch)
+	}
+	var work, own unix.Stat_t // on another disk than the ledger, the journal may only be out of sight here
+	if s.Record.Exact(s.Epoch) || unix.Stat(files.Dirs[0], &work) != nil || unix.Stat(s.Dir, &own) != nil || work.Dev != own.Dev {
+		return job.JournalLoss{}
+	}
+	return job.JournalLoss{Epoch: s.Epoch, Reason: "there is no journal of the files in " + files.Dirs[0]}
 }
 
 func exitCode(status unix.WaitStatus) *int {
@@ -274,6 +287,9 @@ func (j *Job) state() State {
 	return Unknown
 }
 
+// Vanished reports whether the list of jobs knows an unfinished program that the ledger lacks.
+func (j *Job) Vanished() bool { return len(j.ledger.Steps) == 0 && j.last().unfinished() }
+
 // protection uses the words of a cluster's jobs.
 func (j *Job) protection() (verdict, why string) {
 	switch {
@@ -287,7 +303,7 @@ func (j *Job) protection() (verdict, why string) {
 		return "AT_RISK", j.loss.Risk()
 	case j.stored != nil:
 		return "YES", "it can continue from its last checkpoint"
-	case j.State == Queued && len(j.ledger.Steps) == 0 && j.last().unfinished():
+	case j.State == Queued && j.Vanished():
 		return "NO", "its checkpoints are gone, or out of sight here"
 	case j.State == Queued:
 		return "NO", "it has not started yet"

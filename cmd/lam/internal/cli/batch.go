@@ -92,7 +92,7 @@ func (o *batchOptions) common(f *pflag.FlagSet) {
 	fileflags.Scope(f, &o.scope)
 	fileflags.Dirs(f, &o.scope)
 	fileflags.Choice(f, &o.onConflict)
-	f.BoolVar(&o.afresh, "start-afresh", false, "if others changed the program's files: "+afreshHelp)
+	f.BoolVar(&o.afresh, "start-afresh", false, "if others changed the program's files or removed its checkpoints: "+afreshHelp)
 	f.StringVar(&o.stdio, "lam-stdio", "", "socket that the standard streams come from")
 	_ = f.MarkHidden("lam-stdio") //nolint:errcheck // the flag exists
 }

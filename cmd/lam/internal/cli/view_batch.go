@@ -28,7 +28,8 @@ func showBatchJobs(a *App, jobs []*batchjobs.Job) error {
 		if c := j.Checkpoint; c != nil {
 			protected, age, size = j.Protected, spanText(c.Age), job.SizeText(c.Bytes)
 		}
-		if j.State == batchjobs.Running && j.Protected != "YES" || j.Protected == "AT_RISK" && j.Checkpoint != nil {
+		begun := j.State == batchjobs.Running || j.State == batchjobs.Queued && j.Vanished()
+		if begun && j.Protected != "YES" || j.Protected == "AT_RISK" && j.Checkpoint != nil {
 			protected, notes = j.Protected, append([]string{j.Why}, notes...)
 		}
 		if j.Current() != j.ID {

@@ -28,7 +28,7 @@ them in place of the cluster's jobs with --batch, or if there is no cluster.
 
 Columns:
   STATE      STARTING, RUNNING, CHECKPOINTING, RECOVERING, SUSPENDED, DONE or FAILED;
-             STOPPED (in JSON FAILED, with exit code 75) if "lam restart" can resume it
+             STOPPED (in JSON FAILED, with exit code 75 or 65) if "lam restart" can resume it
   EPOCH      number of the newest committed checkpoint
   PROTECTED  YES, NO, or AT_RISK: images have too few copies, ranks cannot reach
              each other, or the journal cannot roll all files back
@@ -137,7 +137,7 @@ func (a *App) showJobs(jobs []control.Job) error {
 
 // stateText calls a job STOPPED that was ended with a usable checkpoint. For programs it is FAILED.
 func stateText(j control.Job) string {
-	if j.ExitCode != nil && *j.ExitCode == job.ExitCheckpoint && j.Epoch > 0 {
+	if j.ExitCode != nil && (*j.ExitCode == job.ExitCheckpoint || j.NoSpace) && j.Epoch > 0 {
 		return "STOPPED"
 	}
 	return string(j.State)
