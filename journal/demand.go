@@ -236,7 +236,7 @@ func CheckRoom(ctx context.Context, cfg Config, to job.Epoch) error {
 	if err != nil {
 		return nil //nolint:nilerr // see above
 	}
-	defer j.Close()
+	defer func() { _ = j.Close() }() // nothing was written
 	defer j.standStill()()
 	j.trees.attach()
 	var errs []error

@@ -71,7 +71,7 @@ func (f *outsideFile) restoreRewritten(store *aside.Store, began time.Time) (job
 	isNew := f.first.ID == "" || f.first.ID == f.created && f.first.Size == 0 // opCreated follows the call
 	var st unix.Stat_t
 	if unix.Lstat(name, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || !isNew && unix.Access(name, unix.W_OK) != nil {
-		return job.Note{}, nil
+		return job.Note{}, nil //nolint:nilerr // there is no file that the job can have rewritten
 	}
 	c := aside.Change{Path: name, Do: f.writeFormer}
 	switch {

@@ -25,7 +25,9 @@ func (c *carrier) passOn(ctx context.Context) error {
 		return err
 	}
 	c.streams.Config.Relayed = false
-	c.rollBackOutput(from, false)
+	if err := c.rollBackOutput(from, false); err != nil {
+		return err
+	}
 	p := &past{step: c.step.Dir, status: unix.WaitStatus(c.step.Record.Late.Status)}
 	stdio, _ := c.streams.ForProgram()
 	if p.to, err = stdio.Again(); err != nil {
