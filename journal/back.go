@@ -117,7 +117,7 @@ func (v *volume) play(ctx context.Context, pl *plan, n job.Epoch, keep bool) ([]
 		return nil, err
 	}
 	defer e.close()
-	p := &player{ctx: ctx, e: e, disk: v.j.disk, plan: pl}
+	p := &player{ctx: ctx, e: e, disk: v.j.disk, plan: pl, restored: map[fileID]string{}}
 	if err := p.run(); err != nil {
 		return p.notes, err
 	}
@@ -160,6 +160,8 @@ type player struct {
 	ready   map[fileID]bool   // files that are already restored
 	again   map[fileID]fileID // files that are gone, and what was made in their place
 	whole   bool              // no record is missing: a file without one is new
+
+	restored map[fileID]string // paths, for recordRewrites
 }
 
 func (p *player) run() error {
@@ -201,7 +203,10 @@ func (p *player) run() error {
 	if err := p.eachTop(p.fill); err != nil {
 		return err
 	}
-	return p.leave()
+	if err := p.leave(); err != nil {
+		return err
+	}
+	return p.recordRewrites()
 }
 
 // load reads the records.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -279,12 +280,18 @@ type attributes struct {
 	size     int64
 	mtime    unix.Timespec
 	xattrs   bool
+
+	ino   uint64 // 0 before format 3
+	ctime int64  // in nanoseconds; 0 if somebody else has changed the file since
 }
 
 func (a attributes) is(kind uint32) bool { return a.mode&unix.S_IFMT == kind }
 
 // String is short enough for a symbolic link that takes no block of the disk.
 func (a attributes) String() string {
+	if a.ino != 0 {
+		return a.formatCompact()
+	}
 	b := strconv.AppendUint(make([]byte, 0, 64), uint64(a.mode), 8)
 	for _, n := range []int64{int64(a.uid), int64(a.gid), a.size, a.mtime.Sec} {
 		b = strconv.AppendInt(append(b, ' '), n, 10)
@@ -295,13 +302,38 @@ func (a attributes) String() string {
 	return string(b)
 }
 
+// formatCompact returns the record of format 3: eight numbers in base 36, each after a colon.
+func (a attributes) formatCompact() string {
+	b := make([]byte, 0, 80)
+	for _, n := range [...]int64{int64(a.mode), int64(a.uid), int64(a.gid), a.size, a.mtime.Sec, a.mtime.Nsec, int64(a.ino), a.ctime - a.mtime.Nano()} {
+		b = strconv.AppendInt(append(b, ':'), n, 36)
+	}
+	if a.xattrs {
+		b = append(b, " x"...)
+	}
+	return string(b)
+}
+
+// parseCompact reverses formatCompact. The caller checks the result.
+func parseCompact(s string) attributes {
+	var n [8]int64
+	for i, field := range strings.SplitN(strings.TrimSuffix(s[1:], " x"), ":", len(n)) {
+		n[i], _ = strconv.ParseInt(field, 36, 64)
+	}
+	mtime := unix.Timespec{Sec: n[4], Nsec: n[5]}
+	return attributes{mode: uint32(n[0]), uid: uint32(n[1]), gid: uint32(n[2]), size: n[3], mtime: mtime, ino: uint64(n[6]), ctime: n[7] + mtime.Nano()}
+}
+
 var errRecord = errors.New("not a record of a file")
 
 func parseAttributes(s string) (attributes, error) {
 	var a attributes
-	var x string
-	_, _ = fmt.Sscanf(s, "%o %d %d %d %d.%d %s", &a.mode, &a.uid, &a.gid, &a.size, &a.mtime.Sec, &a.mtime.Nsec, &x)
-	a.xattrs = x == "x"
+	if strings.HasPrefix(s, ":") {
+		a = parseCompact(s)
+	} else {
+		_, _ = fmt.Sscanf(s, "%o %d %d %d %d.%d", &a.mode, &a.uid, &a.gid, &a.size, &a.mtime.Sec, &a.mtime.Nsec)
+	}
+	a.xattrs = strings.HasSuffix(s, " x")
 	if a.String() != s {
 		return attributes{}, fmt.Errorf("%q: %w", s, errRecord)
 	}

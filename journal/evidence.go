@@ -30,7 +30,7 @@ type stamp = access.Stamp
 func (a attributes) stamp() stamp { return stamp{Size: a.size, Mtime: a.mtime.Nano()} }
 
 func (a attributes) with(s stamp) attributes {
-	a.size, a.mtime = s.Size, unix.NsecToTimespec(s.Mtime)
+	a.size, a.mtime, a.ctime = s.Size, unix.NsecToTimespec(s.Mtime), 0
 	return a
 }
 

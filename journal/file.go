@@ -211,6 +211,8 @@ func isNameless(fd int) bool {
 	return vanished(err) || err == nil && st.Nlink == 0
 }
 
+func (f file) ctime() int64 { return f.st.Ctime.Sec*int64(time.Second) + int64(f.st.Ctime.Nsec) }
+
 func (f file) stamp() stamp {
 	return stamp{Size: int64(f.st.Size), Mtime: f.st.Mtime.Sec*int64(time.Second) + int64(f.st.Mtime.Nsec)}
 }

@@ -103,6 +103,7 @@ func (p *player) restore(d folder, name string, id fileID) error {
 	if !known || p.leaves(id) { // not known: the disk had no room for the record
 		return nil
 	}
+	p.restored[id] = path.Join(d.path, name)
 	if p.e.v.remote {
 		_, _ = fresh(d.fd, name)
 	}

@@ -71,11 +71,12 @@ func (l *layer) acceptPermissions(f file, x map[string][]byte) error {
 	now.mode, now.uid, now.gid, now.xattrs = uint32(f.st.Mode)|was.mode&kept, f.st.Uid, f.st.Gid, len(x) > 0
 	old, err := l.e.loadXattrs(f.id, was)
 	if err == nil && now.xattrs && !maps.EqualFunc(x, old, bytes.Equal) {
-		err = l.e.replaceXattrs(f.id, x)
+		now.ctime, err = 0, l.e.replaceXattrs(f.id, x)
 	}
 	if err != nil || now == was {
 		return err
 	}
+	now.ctime = 0
 	l.inodes[f.id] = now
 	return l.e.table.Set(record(inodes, f.id), now.String())
 }

@@ -87,7 +87,7 @@ func (e *epoch) discard(n job.Epoch, notes []string) error {
 	v := e.v
 	all, err := v.epochs()
 	if i := slices.Index(all, n); i > 0 {
-		err = e.passLosses(all[i-1], notes)
+		err = errors.Join(e.passLosses(all[i-1], notes), passRewrites(v.j.disk, v.place.fd, n, all[i-1]))
 	}
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 
 const (
 	// placeFormat is the version of everything in a directory of journals.
-	placeFormat statefile.Format = 2
+	placeFormat statefile.Format = 3
 
 	// versionLink is a symlink beside the epochs whose text is that version; absent means 1.
 	// Unlike a file, it is never seen half-written by another node.
@@ -78,8 +78,8 @@ func (v *volume) markVersion() error {
 		_, _ = fresh(v.place.fd, "")
 		text, _ = readLink(v.place.fd, versionLink) // absent means 1
 	}
-	if text == current {
-		v.format = uint64(placeFormat)
+	if format, err := strconv.ParseUint(text, 10, 64); err == nil {
+		v.format = format
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func TestJournalVersions(t *testing.T) {
-	for _, version := range []string{"absent", "1", "2", "99"} {
+	for _, version := range []string{"absent", "1", "2", "3", "99"} {
 		t.Run(version, func(t *testing.T) {
 			top := t.TempDir()
 			c := Config{Dirs: []string{filepath.Join(top, "work")}, Key: "key"}
@@ -22,7 +22,7 @@ func TestJournalVersions(t *testing.T) {
 			formattest.Must(t, err)
 			_, err = j.Begin(t.Context(), 1, 0, nil)
 			formattest.Must(t, err, j.Unlink(At{Dir: unix.AT_FDCWD, Name: file}, 0), j.Close(), Keep(c, top))
-			if text, err := os.Readlink(link); text != "2" {
+			if text, err := os.Readlink(link); text != "3" {
 				t.Fatalf("written version %q, %v", text, err)
 			}
 			formattest.Must(t, os.Remove(link))

@@ -233,6 +233,9 @@ func (e *epoch) noteFile(s *spot) error {
 		mode: uint32(f.st.Mode), uid: f.st.Uid, gid: f.st.Gid, size: int64(f.st.Size),
 		mtime: unix.Timespec{Sec: f.st.Mtime.Sec, Nsec: int64(f.st.Mtime.Nsec)},
 	}
+	if e.v.format > 2 {
+		a.ino, a.ctime = f.st.Ino, f.ctime()
+	}
 	name := in(s.dir.fd, s.name)
 	a.uid, a.gid = unmapped.Owner(name, a.uid, a.gid)
 	if !f.is(unix.S_IFLNK) {

@@ -1,0 +1,30 @@
+package fileid
+
+// Record is what an image holds about the identities of files. All values are the real ones at the epoch, and no
+// restore updates them. Paths are bytes, as JSON holds only UTF-8.
+type Record struct {
+	Table  *Table  `json:"table,omitempty"` // in force at the epoch
+	Mounts []Mount `json:"mounts,omitempty"`
+	Files  []File  `json:"files,omitempty"`
+}
+
+// Mount is a file system that the processes could reach.
+type Mount struct {
+	Point []byte `json:"point"`
+	Dev   uint64 `json:"dev"`
+}
+
+// File is a scratch file, or one that a process has open, has mapped or works in.
+type File struct {
+	Status
+	Mode uint32 `json:"mode"`
+
+	// One of these leads to the file after a restore.
+	Place  int    `json:"place,omitempty"`  // 1-based index into the places of the image
+	Link   string `json:"link,omitempty"`   // below /proc, such as 12/fd/3
+	Mapped []byte `json:"mapped,omitempty"` // a path
+
+	Size      int64 `json:"size,omitempty"`      // of a mapped file
+	Stored    bool  `json:"stored,omitempty"`    // a restore may rewrite it from the image
+	Auxiliary bool  `json:"auxiliary,omitempty"` // it is lampause's or the MPI's, and no reason to intercept stat(2)
+}
