@@ -24,7 +24,7 @@ func TestTextsDecideNothing(t *testing.T) {
 		"scheduler/step_jobs.go silence":                           once,
 		"cmd/lam/internal/batch/system/query_slurm.go slurmStates": "scontrol has one exit status for all its errors",
 		"cmd/lam/internal/batch/system/query.go pbsForgot":         "the exit status of qstat is not documented",
-		"cmd/lam/internal/cli/root.go flagError":                   "rewords what the parser of flags says",
+		"internal/cmdline/errors.go FlagError":                     "rewords what the parser of flags says",
 		"lamd/hosts/examine.go finding":                            "prints the cure on a line of its own",
 	})
 	defer ex.check(t)

@@ -137,6 +137,10 @@ func layers() []struct {
 			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",
 			"internal/netcall", "internal/rankenv", "internal/remote", "internal/startfiles", "internal/host/statefile", "internal/stream", "internal/treeload", "internal/trust", "internal/usertext",
 		}), "the daemon; knows no client"},
+		{"internal/cmdline", []string{
+			"job", "journal", "mpirun", "internal/apierror", "internal/aside", "internal/config", "internal/control", "internal/host/version",
+			"internal/paths", "internal/state/helper", "internal/usertext",
+		}, "what the commands of lam share; knows none of them"},
 		{"web", []string{"job", "internal/apierror", "internal/control"}, "a page; knows the API only"},
 		{"mpirun", []string{"job", "journal", "internal/apierror", "internal/config", "internal/usertext/nearest", "internal/control", "internal/paths", "internal/hostfile", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/rankenv", "internal/startfiles", "internal/host/statefile", "internal/usertext", "internal/private"}, "a client"},
 	}
@@ -305,7 +309,7 @@ func TestDependenciesStayInTheirPackage(t *testing.T) {
 		{"lukechampine.com/blake3", []string{"image"}},
 		{"github.com/zeebo/xxh3", []string{"image", "internal/state/bulk", "internal/stream", "mpirun"}},
 		{"github.com/klauspost/compress", []string{"image", "mpirun"}},
-		{"github.com/spf13/cobra", []string{"cmd/lam/internal/cli", "lamd", "mpirun"}},
+		{"github.com/spf13/cobra", []string{"internal/cmdline", "cmd/lam/internal/cli", "lamd", "mpirun"}},
 		{"github.com/pelletier/go-toml", []string{"internal/config", "cmd/lam/internal/cli", "lamd"}},
 		{"gonum.org/v1/gonum", []string{"bench"}},
 		{"gonum.org/v1/plot", []string{"bench/report"}},

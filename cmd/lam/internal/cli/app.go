@@ -12,117 +12,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
 
-	"github.com/lampause/lampause/cmd/lam/internal/cli/progress"
 	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/config"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/paths"
-	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/internal/cmdline"
 )
 
-// Formats of listings.
-const (
-	formatTable = "table"
-	formatWide  = "wide"
-	formatJSON  = "json"
-)
-
-// App is what the commands share. Its fields are read-only after New, except Format,
-// which the flags set.
+// App is one invocation of lam.
 type App struct {
-	Stdin  io.Reader
-	Stdout io.Writer
-	Stderr io.Writer
-	Env    paths.Env
-	Config error  // what is wrong with the configuration files, nil: nothing
-	Format string // formatTable, formatWide or formatJSON
-	Color  bool   // Stdout is a terminal that wants colours
-
-	Terminal bool // Stdout is a terminal
-
-	line *progress.Line // of Stderr; nil unless that is a terminal
+	cmdline.Invocation
 }
 
-// New returns the App of this process: its streams, its environment and configuration
-// files. Colours are used on a terminal unless NO_COLOR is set (no-color.org).
-func New() *App {
-	a := &App{
-		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Env: paths.OSEnv(), Format: formatTable,
-		Terminal: isTerminal(os.Stdout),
-		Color:    isTerminal(os.Stdout) && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
-		line:     progress.On(os.Stderr, os.Getenv("TERM")),
-	}
-	set, err := config.Load(os.Getenv)
-	if err != nil {
-		a.Config = WithExit(job.ExitConfig, err)
-		return a
-	}
-	a.Env.Get = set.Get
-	return a
-}
-
-func isTerminal(f *os.File) bool {
-	fi, err := f.Stat()
-	return err == nil && fi.Mode()&os.ModeCharDevice != 0
-}
-
-// Dirs resolves the directories of the cluster that the commands speak to. A
-// local cluster's own description wins over the default of the state
-// directory.
-//
-// Expected errors: one with exit code job.ExitConfig.
-func (a *App) Dirs() (paths.Dirs, error) {
-	if a.Config != nil {
-		return paths.Dirs{}, a.Config
-	}
-	d, err := paths.Find(a.Env)
-	if err != nil {
-		return d, WithExit(job.ExitConfig, err)
-	}
-	return d, nil
-}
-
-// Client returns a client of the cluster in the runtime directory. While the cluster has no leader, its
-// listings may be stale, and say so.
-func (a *App) Client() (*control.Client, error) {
-	d, err := a.Dirs()
-	if err != nil {
-		return nil, err
-	}
-	c := d.Client()
-	c.Old, c.Notice = true, func(text string) { a.note("%s", text) }
-	return c, nil
-}
-
-// lamd returns the path of the daemon's program: $LAM_LAMD, else next to this
-// one, else this one itself.
-func (a *App) lamd() (string, error) {
-	if a.Config != nil {
-		return "", a.Config
-	}
-	if p := a.Env.Get("LAM_LAMD"); p != "" {
-		if !filepath.IsAbs(p) {
-			return "", WithExit(job.ExitConfig, fmt.Errorf("LAM_LAMD %q: not an absolute path", p))
-		}
-		return p, nil
-	}
-	exe, err := os.Executable()
-	if err != nil {
-		return "", fmt.Errorf("find lamd: %w", err)
-	}
-	if exe, err = filepath.EvalSymlinks(exe); err != nil {
-		return "", fmt.Errorf("find lamd: %w", err)
-	}
-	p := filepath.Join(filepath.Dir(exe), "lamd")
-	if _, err := os.Stat(p); err != nil {
-		p = exe
-	}
-	return p, nil
-}
+// New returns the App of this process.
+func New() *App { return &App{cmdline.FromProcess()} }
 
 // Run executes one command line (without the program's name) and returns its
 // exit code.

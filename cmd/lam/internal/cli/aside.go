@@ -5,13 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/job"
@@ -72,20 +71,9 @@ func (s *asides) find(ctx context.Context, of string) (items []aside.Item, err e
 		return items, err
 	}
 	if st, err := os.Stat(of); err != nil || !st.IsDir() {
-		return nil, usage("%s: neither the number of a job nor a directory", of)
+		return nil, cmdline.Usage("%s: neither the number of a job nor a directory", of)
 	}
-	return aside.Find(resolved(of))
-}
-
-// resolved makes a path absolute and follows its links, as far as that is possible.
-func resolved(path string) string {
-	if abs, err := filepath.Abs(path); err == nil {
-		path = abs
-	}
-	if target, err := filepath.EvalSymlinks(path); err == nil {
-		return target
-	}
-	return path
+	return aside.Find(cmdline.ResolvePath(of))
 }
 
 // setAsideBy lists what a job of the cluster has set aside, as far as this host sees its directories.
@@ -101,14 +89,14 @@ func (s *asides) chosen(ctx context.Context, args []string) ([]aside.Item, error
 	}
 	named := map[string]bool{}
 	for _, name := range args[1:] {
-		path, found := resolved(name), false
+		path, found := cmdline.ResolvePath(name), false
 		for _, it := range items {
 			if it.ID == name || it.Path == path {
 				named[it.File], found = true, true
 			}
 		}
 		if !found {
-			return nil, usage("%s: no such item; lam aside %s lists them", name, args[0])
+			return nil, cmdline.Usage("%s: no such item; lam aside %s lists them", name, args[0])
 		}
 	}
 	return slices.DeleteFunc(items, func(it aside.Item) bool { return !named[it.File] }), nil
@@ -123,7 +111,7 @@ func (s *asides) list(cmd *cobra.Command, args []string) error {
 	if err != nil && len(items) == 0 {
 		return err
 	}
-	return errors.Join(s.app.emit(append([]aside.Item{}, items...), asideHeader(), asideRows(items)), err)
+	return errors.Join(s.app.Emit(append([]aside.Item{}, items...), cmdline.AsideHeader(), cmdline.AsideRows(items)), err)
 }
 
 func (s *asides) restore(cmd *cobra.Command, args []string) error {
@@ -132,7 +120,7 @@ func (s *asides) restore(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	if s.to != "" && len(items) != 1 {
-		return usage("--to takes one item, and there are %d: name its ID", len(items))
+		return cmdline.Usage("--to takes one item, and there are %d: name its ID", len(items))
 	}
 	slices.Reverse(items) // the newest version gets the file's own name
 	return s.each(items, "RESTORED-AS", func(it aside.Item) (string, error) { return aside.Restore(it, s.to) })
@@ -158,24 +146,5 @@ func (s *asides) each(items []aside.Item, column string, do func(aside.Item) (st
 		it.File = file
 		done, rows = append(done, it), append(rows, []string{it.ID, it.Path, file})
 	}
-	return errors.Join(s.app.emit(done, []string{"ID", "FILE", column}, rows), err)
-}
-
-// asideTitle heads the items in the output of `lam job`.
-const asideTitle = "Set aside (lam aside restore gets it back, lam aside remove deletes it)"
-
-func asideHeader() []string { return []string{"ID", "TIME", "SIZE", "PART", "WRITER", "FILE"} }
-
-func asideRows(items []aside.Item) (rows [][]string) {
-	for _, it := range items {
-		part, writer := "whole", "unknown"
-		if !it.Whole {
-			part = fmt.Sprintf("from byte %d", it.Offset)
-		}
-		if it.Others {
-			writer = "other"
-		}
-		rows = append(rows, []string{it.ID, it.Time.Local().Format(time.DateTime), job.SizeText(it.Bytes), part, writer, it.Path})
-	}
-	return rows
+	return errors.Join(s.app.Emit(done, []string{"ID", "FILE", column}, rows), err)
 }

@@ -22,11 +22,12 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
-	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/cmdline/fileflags"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/internal/state/helper"
@@ -152,7 +153,7 @@ func (a *App) presets(f *pflag.FlagSet) (err error) {
 			return
 		}
 		if serr := f.Set(x.Name, value); serr != nil {
-			err = WithExit(job.ExitConfig, fmt.Errorf("%s: %w", key, serr))
+			err = cmdline.WithExit(job.ExitConfig, fmt.Errorf("%s: %w", key, serr))
 		}
 	})
 	return err
@@ -160,7 +161,7 @@ func (a *App) presets(f *pflag.FlagSet) (err error) {
 
 func programArg(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
-		return usage("missing PROGRAM: %s PROGRAM [ARG]...", cmd.CommandPath())
+		return cmdline.Usage("missing PROGRAM: %s PROGRAM [ARG]...", cmd.CommandPath())
 	}
 	return nil
 }
@@ -175,13 +176,13 @@ func (o *batchOptions) batchSystem(ctx context.Context, getenv func(string) stri
 	for _, name := range o.signals {
 		no := system.SignalNamed(name)
 		if no == 0 {
-			return nil, usage("--signal %s: no such signal", name)
+			return nil, cmdline.Usage("--signal %s: no such signal", name)
 		}
 		settings.Signals = append(settings.Signals, no)
 	}
 	s, err := system.Detect(ctx, settings, getenv)
 	if err != nil {
-		return nil, usage("--time-left: %v", err)
+		return nil, cmdline.Usage("--time-left: %v", err)
 	}
 	return s, nil
 }
@@ -206,7 +207,7 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 			link.Inherited, closed = streams.Inherit()
 		}
 		for _, text := range closed {
-			a.note("%s", text)
+			a.Note("%s", text)
 		}
 		r, err := a.carry(ctx, o, argv, signals, link)
 		if r.Saved && o.rules.Leader != 0 {
@@ -216,13 +217,13 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 			awaitEnd(script)
 		}
 		if r.Stop {
-			a.note("%v", err)
+			a.Note("%v", err)
 			return stopScript(ctx, r.Code)
 		}
 		if err != nil {
 			return err
 		}
-		return ended(r.ExitCode())
+		return cmdline.Ended(r.ExitCode())
 	}
 	link, err := rerun.Take(ctx, o.stdio, signals)
 	if err != nil {
@@ -230,16 +231,16 @@ func (a *App) batch(ctx context.Context, o *batchOptions, argv []string) error {
 	}
 	r, err := a.carry(ctx, o, argv, signals, link)
 	if err != nil {
-		a.note("%v", err)
+		a.Note("%v", err)
 	}
-	return errors.Join(link.Report(r), ended(r.ExitCode()))
+	return errors.Join(link.Report(r), cmdline.Ended(r.ExitCode()))
 }
 
 // carry runs the program with the streams of link.
 func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals chan os.Signal, link *rerun.Link) (r rerun.Result, err error) {
 	sys, err := o.batchSystem(ctx, a.Env.Get)
 	if o.afresh && o.onConflict != job.ConflictRefuse {
-		err = usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
+		err = cmdline.Usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
 	}
 	if err != nil {
 		return rerun.Result{Code: apierror.ExitCode(err)}, err
@@ -299,11 +300,11 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 // again from the beginning, over the files of an earlier run.
 func (o *batchOptions) mayRunPlain(ctx context.Context, s system.System, dir string, argv []string, why error) error {
 	if o.cluster != nil || o.preflight {
-		return WithExit(job.ExitConfig, fmt.Errorf("cannot protect the job: %w", why))
+		return cmdline.WithExit(job.ExitConfig, fmt.Errorf("cannot protect the job: %w", why))
 	}
 	stored, err := ledger.HasStored(ctx, s, dir, argv)
 	if stored {
-		return WithExit(job.ExitConfig, fmt.Errorf("cannot continue the job that is stored in %s: %w", dir, why))
+		return cmdline.WithExit(job.ExitConfig, fmt.Errorf("cannot continue the job that is stored in %s: %w", dir, why))
 	}
 	return err
 }
@@ -322,7 +323,7 @@ func (o *batchOptions) directory(s system.System, wd string) (string, error) {
 // stopScript ends the script that has called us, and then this command, with an exit code.
 func stopScript(ctx context.Context, code int) error {
 	solo.Terminate(ctx, rerun.FindShell(os.Getpid()).Shells(), code)
-	return ended(code)
+	return cmdline.Ended(code)
 }
 
 // awaitEnd waits for the end of the script, whose run is about to be ended.

@@ -15,6 +15,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
@@ -24,20 +25,20 @@ func (a *App) exitJob(ctx context.Context, rules system.Rules, code int) error {
 	code = cmp.Or(rules.ExitCode, code)
 	callers := rules.Callers()
 	if len(callers) == 0 {
-		return ended(code)
+		return cmdline.Ended(code)
 	}
 	if memory, err := os.Open(procfs.Path(rules.Leader, "mem")); err == nil { // it takes the same right as tracing
 		memory.Close()
 	} else if rules.ExitCode != 0 {
 		if !slices.ContainsFunc(callers, func(pid int) bool { return !passesStatus(shell.Text(pid)) }) {
-			return ended(code)
+			return cmdline.Ended(code)
 		}
-		a.note(`cannot make the script exit with %d, so the job is not run again: %v. Append "|| exit" to the calls of lam batch, `+
+		a.Note(`cannot make the script exit with %d, so the job is not run again: %v. Append "|| exit" to the calls of lam batch, `+
 			`and resume with LAM_BATCH_JOB set to the name that lam job lists`, code, err)
 	}
 	slices.Reverse(callers)
 	solo.Terminate(ctx, callers, code)
-	return ended(code)
+	return cmdline.Ended(code)
 }
 
 var (
@@ -76,8 +77,8 @@ func (a *App) restoreOutput(ctx context.Context, o *batchOptions, failure error)
 	dir, _ := o.directory(s, ".") // then nothing is found
 	if err := batch.RestoreOutput(ctx, batch.Config{
 		System: s, Dir: dir, Script: o.script, Stdio: streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, Outputs: system.ScriptOutputs(a.Env.Get),
-		Say: func(text string) { a.note("%s", text) },
+		Say: func(text string) { a.Note("%s", text) },
 	}); err != nil {
-		a.note("the output of earlier runs comes back when the job resumes: %v", err)
+		a.Note("the output of earlier runs comes back when the job resumes: %v", err)
 	}
 }

@@ -11,11 +11,10 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
-
-const lamDirHelp = "look only at the batch jobs whose checkpoints are in `DIR`"
 
 // findBatch finds the user's batch jobs; with a directory, only those in it.
 func findBatch(a *App, only string) *batchjobs.Survey {
@@ -25,9 +24,9 @@ func findBatch(a *App, only string) *batchjobs.Survey {
 			dirs = append(dirs, abs)
 		}
 	}
-	s := batchjobs.Find(a.Env.Get, func(err error) { a.note("%v", err) }, dirs...)
+	s := batchjobs.Find(a.Env.Get, func(err error) { a.Note("%v", err) }, dirs...)
 	if only != "" {
-		only = resolved(only)
+		only = cmdline.ResolvePath(only)
 		s.Jobs = slices.DeleteFunc(s.Jobs, func(j *batchjobs.Job) bool { return filepath.Dir(j.Dir) != only })
 	}
 	return s
@@ -45,24 +44,20 @@ func batchNamed(ctx context.Context, a *App, s *batchjobs.Survey, word string) (
 	id, err := job.ParseID(word)
 	switch isNumber := err == nil; {
 	case len(jobs) == 0 && !isNumber && strings.ContainsAny(word, "_-."):
-		return nil, usage("%s", noBatchJob(word))
+		return nil, cmdline.Usage("%s", cmdline.NoBatchJob(word))
 	case len(jobs) > 0 && isNumber && clusterMayHave(ctx, a, id):
-		a.note("%s is taken for the cluster's job; the batch job is %s", word, jobs[0].Job)
+		a.Note("%s is taken for the cluster's job; the batch job is %s", word, jobs[0].Job)
 		return nil, nil
 	case doubt != nil:
-		return nil, usage("%v", doubt)
+		return nil, cmdline.Usage("%v", doubt)
 	}
 	return s.Inspect(ctx, jobs), nil
-}
-
-func noBatchJob(word string) string {
-	return fmt.Sprintf("no batch job %s is known (lam jobs lists them; --lam-dir names another directory of checkpoints)", word)
 }
 
 // orNoBatchJob words the error of a command that has found neither a batch job nor a cluster.
 func orNoBatchJob(word string, err error) error {
 	if errors.Is(err, control.ErrNoDaemon) {
-		return WithExit(apierror.ExitCode(err), fmt.Errorf("%s, and %w for a cluster", noBatchJob(word), control.ErrNoDaemon))
+		return cmdline.WithExit(apierror.ExitCode(err), fmt.Errorf("%s, and %w for a cluster", cmdline.NoBatchJob(word), control.ErrNoDaemon))
 	}
 	return err
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
-	"github.com/lampause/lampause/cmd/lam/internal/cli/progress"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
+	"github.com/lampause/lampause/internal/cmdline/progress"
 	"github.com/lampause/lampause/internal/usertext"
 )
 
@@ -33,7 +33,7 @@ func accepted(ctx context.Context, a *App, o *batchOptions, s *script.Submission
 			stored := cmp.Or(system.FileName(withSettings(func(string) string { return "" }, s.Settings.Variables)(system.JobVariable)), name)
 			if l, err := ledger.Read(filepath.Join(dir, stored)); err == nil && stored != name && len(l.Steps) > 0 {
 				if err := l.AddWaiting(ctx, name, identity, false); err != nil {
-					a.note("job %s is not recorded in %s until it runs: %v", id, l.Dir, err)
+					a.Note("job %s is not recorded in %s until it runs: %v", id, l.Dir, err)
 				}
 			}
 			err = batchjobs.IndexOf(a.Env.Get).Submitted(name, identity, s.Request().Name(), filepath.Join(dir, stored), began)
@@ -41,11 +41,11 @@ func accepted(ctx context.Context, a *App, o *batchOptions, s *script.Submission
 		if progress.On(a.Stderr, "any") == nil || o.quiet {
 			return
 		}
-		a.note("job %s will be checkpointed into %s every %s and before its time limit, and requeued until it ends%s", id, dir, spanText(o.interval), limitsText(o))
+		a.Note("job %s will be checkpointed into %s every %s and before its time limit, and requeued until it ends%s", id, dir, spanText(o.interval), limitsText(o))
 		if err != nil {
-			a.note("once it runs, `lam job %s --lam-dir %s` shows it; it is not in your list of jobs: %v", id, usertext.ShellWord(dir), err)
+			a.Note("once it runs, `lam job %s --lam-dir %s` shows it; it is not in your list of jobs: %v", id, usertext.ShellWord(dir), err)
 		} else {
-			a.note("`lam job %s` shows whether it is protected; if it fails, `lam resume %[1]s` continues it", id)
+			a.Note("`lam job %s` shows whether it is protected; if it fails, `lam resume %[1]s` continues it", id)
 		}
 	}
 }

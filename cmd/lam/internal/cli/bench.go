@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/bench/eval"
 	"github.com/lampause/lampause/bench/report"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/mpilib/mpich"
 	"github.com/lampause/lampause/job"
@@ -67,7 +68,7 @@ func newBench(a *App) *cobra.Command {
 				if len(words) > 0 && len(cmd.SuggestionsFor(words[0])) > 0 && len(words[0]) > len("cg.B") {
 					return unknownCommand(cmd, words[0])
 				}
-				return usage("%w", err)
+				return cmdline.Usage("%w", err)
 			}
 			return e.run(cmd.Context())
 		},
@@ -154,13 +155,13 @@ func (e *evaluation) place() (err error) {
 		return err
 	}
 	if p.PerNode > 1 && e.with.Here == "" {
-		return usage("--ppn is for hosts: inside one machine the MPI's own launcher cannot tell near ranks from far ones")
+		return cmdline.Usage("--ppn is for hosts: inside one machine the MPI's own launcher cannot tell near ranks from far ones")
 	}
 	if _, err := os.Stat(filepath.Join(e.out, resultFile)); err == nil {
-		return usage("%s has an evaluation already; choose another directory with --out, or remove it", e.out)
+		return cmdline.Usage("%s has an evaluation already; choose another directory with --out, or remove it", e.out)
 	}
 	if err := os.MkdirAll(e.out, 0o755); err != nil {
-		return usage("--out: %w", err)
+		return cmdline.Usage("--out: %w", err)
 	}
 	if p.Work, err = os.MkdirTemp(e.out, "programs"); err == nil {
 		p.Work, err = filepath.Abs(p.Work)
@@ -173,7 +174,7 @@ func (e *evaluation) run(ctx context.Context) error {
 		return err
 	}
 	if m := bench.ThisMachine(); m.Busy() {
-		e.app.note("this machine is not quiet (load %.2f); what else runs on it will be in the figures", m.Load)
+		e.app.Note("this machine is not quiet (load %.2f); what else runs on it will be in the figures", m.Load)
 	}
 	line := newProgressLine(e.app)
 	e.plan.Tell = func(p eval.Progress) { line.show(progressText(p)) }
@@ -200,11 +201,11 @@ func benchExit(ctx context.Context, err error) error {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return WithExit(exitInterrupted, err)
+		return cmdline.WithExit(exitInterrupted, err)
 	case errors.Is(err, bench.ErrTooFewCores):
-		return WithExit(job.ExitUsage, err)
+		return cmdline.WithExit(job.ExitUsage, err)
 	case errors.Is(err, eval.ErrTooFewNodes), errors.Is(err, eval.ErrBusy), errors.Is(err, mpich.ErrMissing), errors.Is(err, exec.ErrNotFound):
-		return WithExit(job.ExitNoNodes, err)
+		return cmdline.WithExit(job.ExitNoNodes, err)
 	}
 	return err
 }
@@ -228,7 +229,7 @@ type progressLine struct {
 }
 
 func newProgressLine(a *App) progressLine {
-	if f, ok := a.Stderr.(*os.File); ok && isTerminal(f) && os.Getenv("TERM") != "dumb" {
+	if f, ok := a.Stderr.(*os.File); ok && cmdline.IsTerminal(f) && os.Getenv("TERM") != "dumb" {
 		return progressLine{app: a, before: "\r\x1b[K"}
 	}
 	return progressLine{app: a, stop: "\n"}
@@ -243,13 +244,13 @@ func (a *App) showEvaluation(r eval.Result, dir string) error {
 		return err
 	}
 	t := report.Summary(r)
-	if err := a.emit(r, t[0], t[1:]); err != nil {
+	if err := a.Emit(r, t[0], t[1:]); err != nil {
 		return err
 	}
 	for _, why := range report.Missing(r) {
-		a.note("not measured: %s", why)
+		a.Note("not measured: %s", why)
 	}
-	a.note("the report is %s", filepath.Join(dir, report.HTML))
+	a.Note("the report is %s", filepath.Join(dir, report.HTML))
 	return nil
 }
 
@@ -259,7 +260,7 @@ func readEvaluation(path string) (r eval.Result, dir string, err error) {
 		path = filepath.Join(path, resultFile)
 	}
 	if r, err = eval.Read(path); err != nil {
-		return r, "", usage("%w", err)
+		return r, "", cmdline.Usage("%w", err)
 	}
 	return r, filepath.Dir(path), nil
 }
@@ -278,7 +279,7 @@ func newBenchReport(a *App) *cobra.Command {
 			}
 			dir = cmp.Or(out, dir)
 			if err := os.MkdirAll(dir, 0o755); err != nil {
-				return usage("--out: %w", err)
+				return cmdline.Usage("--out: %w", err)
 			}
 			return a.showEvaluation(r, dir)
 		},

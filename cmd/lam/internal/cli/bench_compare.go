@@ -7,6 +7,7 @@ import (
 
 	"github.com/lampause/lampause/bench/eval"
 	"github.com/lampause/lampause/bench/report"
+	"github.com/lampause/lampause/internal/cmdline"
 )
 
 func newBenchCompare(a *App) *cobra.Command {
@@ -33,13 +34,13 @@ explains. With -o wide all figures are listed. More rounds find smaller changes.
 
 func (a *App) showComparison(c eval.Comparison) error {
 	for _, note := range c.Notes {
-		a.note("%s", note)
+		a.Note("%s", note)
 	}
 	if len(c.Changes) == 0 {
-		return usage("the two have no figure that can be compared")
+		return cmdline.Usage("the two have no figure that can be compared")
 	}
-	if a.Format == formatJSON {
-		return a.emitJSON(c)
+	if a.Format == cmdline.FormatJSON {
+		return a.EmitJSON(c)
 	}
 	var rows [][]string
 	beyond := 0
@@ -49,7 +50,7 @@ func (a *App) showComparison(c eval.Comparison) error {
 			if beyond, verdict = beyond+1, "worse"; x.After < x.Before {
 				verdict = "better"
 			}
-		} else if a.Format != formatWide {
+		} else if a.Format != cmdline.FormatWide {
 			continue
 		}
 		percent := ""
@@ -59,7 +60,7 @@ func (a *App) showComparison(c eval.Comparison) error {
 		rows = append(rows, []string{x.Case, x.What, report.Number(x.Before), report.Number(x.After), x.Unit, percent, fmt.Sprintf("%.2g", x.P), verdict})
 	}
 	if len(rows) > 0 {
-		if err := a.emitTable([]string{"CASE", "FIGURE", "A", "B", "UNIT", "CHANGE", "P", "VERDICT"}, rows); err != nil {
+		if err := a.EmitTable([]string{"CASE", "FIGURE", "A", "B", "UNIT", "CHANGE", "P", "VERDICT"}, rows); err != nil {
 			return err
 		}
 	}

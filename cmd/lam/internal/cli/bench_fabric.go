@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/bench/eval"
 	"github.com/lampause/lampause/bench/report"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/job"
 )
 
@@ -35,7 +36,7 @@ func newBenchFabric(a *App) *cobra.Command {
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if e.plan.Rounds < 1 || e.plan.PerNode < 1 || cmd.Flags().Changed("nodes") && nodes < 2 {
-				return usage("--rounds and --ppn are 1 or more, and --nodes 2 or more")
+				return cmdline.Usage("--rounds and --ppn are 1 or more, and --nodes 2 or more")
 			}
 			return e.runFabric(cmd.Context(), nodes)
 		},
@@ -55,11 +56,11 @@ func (e *evaluation) runFabric(ctx context.Context, nodes int) error {
 		return err
 	}
 	if p.PerNode > 1 && e.with.Here == "" {
-		return usage("--ppn is for hosts: inside one machine, use --nodes")
+		return cmdline.Usage("--ppn is for hosts: inside one machine, use --nodes")
 	}
 	work, err := os.MkdirTemp(".", "lam-bench")
 	if err != nil {
-		return usage("the programs are built in the working directory: %w", err)
+		return cmdline.Usage("the programs are built in the working directory: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(work) }()
 	if p.Work, err = filepath.Abs(work); err != nil {
@@ -81,12 +82,12 @@ func (a *App) showFabric(r eval.FabricResult) error {
 	var rows [][]string
 	for _, w := range r.Wires {
 		if w.Fabric == job.FabricRDMA && w.Carried != "verbs" {
-			a.note("these are not figures of RDMA: %s", cmp.Or(w.Warning, "see lam doctor"))
+			a.Note("these are not figures of RDMA: %s", cmp.Or(w.Warning, "see lam doctor"))
 		}
 		rows = append(rows, []string{
 			w.Fabric, w.Carried, median(w.ShortUS, "us"), median(w.LongUS, "us"),
 			strconv.Itoa(r.Ranks), median(w.ExchangeMS, "ms"), median(w.ReconnectMS, "ms"),
 		})
 	}
-	return a.emit(r, []string{"FABRIC", "CARRIED BY", "8 B", "1 MB", "RANKS", "EXCHANGE", "RECONNECT"}, rows)
+	return a.Emit(r, []string{"FABRIC", "CARRIED BY", "8 B", "1 MB", "RANKS", "EXCHANGE", "RECONNECT"}, rows)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/bench/scale"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
@@ -71,7 +72,7 @@ func newBenchScale(a *App) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			err := b.run(cmd.Context())
 			if err != nil && cmd.Context().Err() != nil {
-				return WithExit(exitInterrupted, errors.New("interrupted"))
+				return cmdline.WithExit(exitInterrupted, errors.New("interrupted"))
 			}
 			return err
 		},
@@ -93,11 +94,11 @@ func newBenchScale(a *App) *cobra.Command {
 func (b *benchScale) run(ctx context.Context) (err error) {
 	switch sizes := slices.Concat(b.nodes, b.local); {
 	case len(b.nodes) == 0 || len(b.local) == 0 || slices.Min(sizes) < 2 || slices.Max(sizes) > maxSimulated:
-		return usage("--nodes and --local: numbers from 2 to %d", maxSimulated)
+		return cmdline.Usage("--nodes and --local: numbers from 2 to %d", maxSimulated)
 	case b.rounds < 1 || b.hosts.Cores < 1 || !(b.hosts.Gbits > 0) || !(b.hosts.LatencyUS >= 0):
-		return usage("--rounds, --cores and --gbits have to be more than 0, --latency-us 0 or more")
+		return cmdline.Usage("--rounds, --cores and --gbits have to be more than 0, --latency-us 0 or more")
 	case b.hosts.Ranks < 1 || b.hosts.Ranks > 1024 || b.hosts.PutBytes < 0 || b.hosts.PutBytes > 1024:
-		return usage("--ranks: a number from 1 to 1024; --address-bytes: from 0 to 1024")
+		return cmdline.Usage("--ranks: a number from 1 to 1024; --address-bytes: from 0 to 1024")
 	}
 	r := scaleReport{Simulation: true, Seed: b.seed}
 	if r.Measured, err = b.measure(ctx); err != nil {
@@ -107,17 +108,17 @@ func (b *benchScale) run(ctx context.Context) (err error) {
 		return fmt.Errorf("fit the model: %w", err)
 	}
 	for _, n := range b.nodes {
-		b.app.note("simulating %d nodes", n)
+		b.app.Note("simulating %d nodes", n)
 		got, err := scale.Simulate(ctx, r.Model, n, b.seed)
 		if errors.Is(err, scale.ErrStuck) { // which is a result, too
-			b.app.note("%v", err)
+			b.app.Note("%v", err)
 		} else if err != nil {
 			return err
 		}
 		r.Simulated = append(r.Simulated, got)
 	}
-	if b.app.Format == formatJSON {
-		return b.app.emit(scaleFormat.Stamp(r), nil, nil)
+	if b.app.Format == cmdline.FormatJSON {
+		return b.app.Emit(scaleFormat.Stamp(r), nil, nil)
 	}
 	return b.print(r)
 }
@@ -129,7 +130,7 @@ func (b *benchScale) measure(ctx context.Context) (scale.Measured, error) {
 		if err != nil {
 			return scale.Measured{}, fmt.Errorf("bench scale: %w", err)
 		}
-		return scale.Measure(ctx, exe, b.local, b.rounds, func(n int) { b.app.note("measuring %d nodes and a spare on this machine", n) })
+		return scale.Measure(ctx, exe, b.local, b.rounds, func(n int) { b.app.Note("measuring %d nodes and a spare on this machine", n) })
 	}
 	var r scaleReport
 	text, err := usertext.ReadResult(b.from)
@@ -143,7 +144,7 @@ func (b *benchScale) measure(ctx context.Context) (scale.Measured, error) {
 		err = errors.New("it has no measurements")
 	}
 	if err != nil {
-		return r.Measured, usage("--from %s: %v", b.from, err)
+		return r.Measured, cmdline.Usage("--from %s: %v", b.from, err)
 	}
 	return r.Measured, nil
 }
@@ -179,7 +180,7 @@ func (b *benchScale) print(r scaleReport) error {
 		{fmt.Sprintf("\nThe fit: measured / simulated, in ms, with all nodes on %d cores.", r.Measured.Cores), "NODES,BARRIER,STALL,COMMIT,DETECT,RECOVERY", fit},
 		{"\nMeasured on this machine: processor time of the leader's real code, in ms. It comes on top.", "NODES,CHECKPOINT,RECOVERY,EVERY SECOND", cores},
 	} {
-		if err := errors.Join(b.app.say("%s", t.title), b.app.emitTable(strings.Split(t.header, ","), t.rows)); err != nil {
+		if err := errors.Join(b.app.Say("%s", t.title), b.app.EmitTable(strings.Split(t.header, ","), t.rows)); err != nil {
 			return err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/bench/story"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/job"
 )
@@ -35,7 +36,7 @@ func newBenchStory(a *App) *cobra.Command {
 		Long:  benchStoryLong,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && (cmd.ArgsLenAtDash() != 0 || from != "" || cmd.Flags().Changed("kernel")) {
-				return usage("unexpected argument %q: a program comes after --, and not with --from or --kernel", args[0])
+				return cmdline.Usage("unexpected argument %q: a program comes after --, and not with --from or --kernel", args[0])
 			}
 			if from != "" {
 				return a.redrawStory(from, o.Out, cmd.Flags().Changed("out"))
@@ -60,17 +61,17 @@ func newBenchStory(a *App) *cobra.Command {
 func checkStory(o story.Options, cores int) error {
 	switch own := len(o.Command) > 0; {
 	case o.Ranks < 1 || o.Ranks > cores:
-		return usage("--ranks %d: from 1 to %d, the cores of this machine; ranks that share a core measure nothing", o.Ranks, cores)
+		return cmdline.Usage("--ranks %d: from 1 to %d, the cores of this machine; ranks that share a core measure nothing", o.Ranks, cores)
 	case !own && o.Ranks&(o.Ranks-1) != 0:
-		return usage("--ranks %d: a NAS kernel needs a power of two", o.Ranks)
+		return cmdline.Usage("--ranks %d: a NAS kernel needs a power of two", o.Ranks)
 	case o.Pairs < 1:
-		return usage("--runs %d: at least 1", o.Pairs)
+		return cmdline.Usage("--runs %d: at least 1", o.Pairs)
 	case o.Interval != 0 && o.Interval < time.Second:
-		return usage("--ckpt-interval %v: at least 1s", o.Interval)
+		return cmdline.Usage("--ckpt-interval %v: at least 1s", o.Interval)
 	case own && !filepath.IsLocal(o.Result):
-		return usage("--result FILE has to name the file that %s writes, relative to its working directory", o.Command[0])
+		return cmdline.Usage("--result FILE has to name the file that %s writes, relative to its working directory", o.Command[0])
 	case !own && o.Result != "":
-		return usage("--result needs the program that writes it: --result %s -- PROGRAM", o.Result)
+		return cmdline.Usage("--result needs the program that writes it: --result %s -- PROGRAM", o.Result)
 	}
 	return nil
 }
@@ -87,10 +88,10 @@ func (a *App) tellStory(ctx context.Context, o story.Options) (err error) {
 		return fmt.Errorf("find lam: %w", err)
 	}
 	if err := statefile.Format(story.Version).CheckFile(filepath.Join(o.Out, story.StoryFile)); err != nil {
-		return usage("%v; or choose another directory with --out", err)
+		return cmdline.Usage("%v; or choose another directory with --out", err)
 	}
 	if err := os.MkdirAll(o.Out, 0o777); err != nil {
-		return usage("%v; choose another directory with --out", err)
+		return cmdline.Usage("%v; choose another directory with --out", err)
 	}
 	began := time.Now()
 	o.Say = func(format string, args ...any) {
@@ -100,7 +101,7 @@ func (a *App) tellStory(ctx context.Context, o story.Options) (err error) {
 	if err != nil {
 		_ = os.Remove(o.Out) // if it is empty
 		if ctx.Err() != nil {
-			return WithExit(exitInterrupted, errors.New("interrupted; the cluster of the story is ended"))
+			return cmdline.WithExit(exitInterrupted, errors.New("interrupted; the cluster of the story is ended"))
 		}
 		return err
 	}
@@ -113,13 +114,13 @@ func (a *App) tellStory(ctx context.Context, o story.Options) (err error) {
 func (a *App) redrawStory(from, out string, elsewhere bool) error {
 	s, err := story.Load(from)
 	if err != nil {
-		return WithExit(job.ExitUsage, err)
+		return cmdline.WithExit(job.ExitUsage, err)
 	}
 	if !elsewhere {
 		out = filepath.Dir(from)
 	}
 	if err := os.MkdirAll(out, 0o777); err != nil {
-		return usage("%v; choose another directory with --out", err)
+		return cmdline.Usage("%v; choose another directory with --out", err)
 	}
 	return a.drawStory(s, out)
 }
@@ -131,19 +132,19 @@ func (a *App) drawStory(s story.Story, dir string) error {
 	if err != nil {
 		return fmt.Errorf("save the figure: %w", err)
 	}
-	if a.Format == formatJSON {
-		err = a.emitJSON(s)
+	if a.Format == cmdline.FormatJSON {
+		err = a.EmitJSON(s)
 	} else {
-		err = a.say("%s\n  figure         %s", s.Summary(), figure)
+		err = a.Say("%s\n  figure         %s", s.Summary(), figure)
 	}
 	if !s.Complete() {
-		a.note("the job ended before all events had come, and the figure shows those that did; take a longer program, or a quieter machine")
+		a.Note("the job ended before all events had come, and the figure shows those that did; take a longer program, or a quieter machine")
 	}
 	switch {
 	case s.Result.Equal:
 		return err
 	case s.Result.Unsettled:
-		return WithExit(job.ExitInternal, errors.New("the results differ, and so do those of two plain runs; choose a --result without times or random numbers"))
+		return cmdline.WithExit(job.ExitInternal, errors.New("the results differ, and so do those of two plain runs; choose a --result without times or random numbers"))
 	}
-	return WithExit(job.ExitInternal, fmt.Errorf("the results differ, though two plain runs agree; compare %s with %s, and report it if the program does not depend on its hosts", story.LampauseFile, story.RequeueFile))
+	return cmdline.WithExit(job.ExitInternal, fmt.Errorf("the results differ, though two plain runs agree; compare %s with %s, and report it if the program does not depend on its hosts", story.LampauseFile, story.RequeueFile))
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/lamd/local"
@@ -60,7 +61,7 @@ func newBoot(a *App) *cobra.Command {
 		Example: "  lam boot -H h1,h2,h3,h4 --spares 1\n  lam boot --local 4 --spares 1",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			podRange, err := a.podRange(pods)
+			podRange, err := a.PodRange(pods)
 			if err != nil {
 				return err
 			}
@@ -71,25 +72,25 @@ func newBoot(a *App) *cobra.Command {
 			here, others := cmd.Flags().Changed("local"), on.given()
 			switch {
 			case here && others:
-				return usage("--local is a cluster on this machine, --hostfile and -H name others: choose one")
+				return cmdline.Usage("--local is a cluster on this machine, --hostfile and -H name others: choose one")
 			case others:
 				o, err := a.hostOptions(on)
 				if err != nil {
 					return err
 				}
 				o.Spares, o.Slots, o.Wait, o.Daemon = spares, slots, wait, strings.Fields(daemon)
-				o.Network, o.Daemon = network, slices.Concat(o.Daemon, podRangeArgs(podRange), check)
+				o.Network, o.Daemon = network, slices.Concat(o.Daemon, cmdline.PodRangeArgs(podRange), check)
 				return a.bootHosts(cmd, o, metrics)
 			case fence != "" || orphan != 0 || metrics != "":
-				return usage("--fence-with, --orphan and --metrics are for hosts, which --hostfile FILE or -H HOST,... names")
+				return cmdline.Usage("--fence-with, --orphan and --metrics are for hosts, which --hostfile FILE or -H HOST,... names")
 			case !here:
-				return usage("which nodes? --hostfile FILE or -H HOST,... names hosts, --local N starts N nodes on this machine")
+				return cmdline.Usage("which nodes? --hostfile FILE or -H HOST,... names hosts, --local N starts N nodes on this machine")
 			}
 			o := local.Options{Nodes: nodes, Spares: spares, Slots: slots, MTU: mtu, Network: network, Wait: wait, PodRange: podRange, More: check}
 			if subnet != "" {
 				p, err := netip.ParsePrefix(subnet)
 				if err != nil {
-					return usage("--subnet %q: not a network like 10.77.0.0/16", subnet)
+					return cmdline.Usage("--subnet %q: not a network like 10.77.0.0/16", subnet)
 				}
 				o.Subnet = p
 			}
@@ -124,7 +125,7 @@ func (a *App) bootLocal(cmd *cobra.Command, o local.Options) error {
 		return err
 	}
 	o.Dirs = d.Local(a.Env)
-	if o.Lamd, err = a.lamd(); err != nil {
+	if o.Lamd, err = a.Lamd(); err != nil {
 		return err
 	}
 	b, err := local.Boot(cmd.Context(), o)
@@ -132,7 +133,7 @@ func (a *App) bootLocal(cmd *cobra.Command, o local.Options) error {
 		return err
 	}
 	if b.Note != "" {
-		a.note("%s", b.Note)
+		a.Note("%s", b.Note)
 	}
 	return a.showNodes(b.Nodes)
 }
@@ -175,7 +176,7 @@ func newHalt(a *App) *cobra.Command {
 				return err
 			}
 			if h.KeptState != "" {
-				a.note("images of jobs are kept in %s (lam halt --purge removes them)", h.KeptState)
+				a.Note("images of jobs are kept in %s (lam halt --purge removes them)", h.KeptState)
 			}
 			return nil
 		},

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/job"
 )
 
@@ -44,13 +45,13 @@ func newClean(a *App) *cobra.Command {
 		Long:  cleanLong,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.ended && len(args) == 0 {
-				return usage("--ended: name the jobs that have ended")
+				return cmdline.Usage("--ended: name the jobs that have ended")
 			}
 			s, named := findBatch(a, o.dir), map[*batchjobs.Job]bool{}
 			for _, word := range args {
 				jobs, err := s.Named(word)
 				if err != nil || len(jobs) == 0 {
-					return usage("%v", cmp.Or(err, errors.New(noBatchJob(word))))
+					return cmdline.Usage("%v", cmp.Or(err, errors.New(cmdline.NoBatchJob(word))))
 				}
 				for _, j := range jobs {
 					named[j] = true
@@ -62,7 +63,7 @@ func newClean(a *App) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&o.remove, "remove", false, "remove what is listed as removable")
 	cmd.Flags().BoolVar(&o.ended, "ended", false, "the named jobs have ended, although no batch system says so")
-	cmd.Flags().StringVar(&o.dir, "lam-dir", "", lamDirHelp)
+	cmd.Flags().StringVar(&o.dir, "lam-dir", "", cmdline.LamDirHelp)
 	return cmd
 }
 
@@ -84,17 +85,17 @@ func (o cleanOptions) clean(ctx context.Context, a *App, jobs []*batchjobs.Job, 
 		if removable = removable || err == nil; err != nil {
 			l.Kept, verdict = err.Error(), "kept: "+err.Error()
 			if tried {
-				failed = WithExit(1, fmt.Errorf("%s is not removed: %w", j.ID, err))
+				failed = cmdline.WithExit(1, fmt.Errorf("%s is not removed: %w", j.ID, err))
 			}
 		}
 		list, rows = append(list, l), append(rows, []string{j.ID, j.Name, string(j.State), job.SizeText(j.Bytes), strings.Join(j.Left, ","), verdict})
 	}
-	if len(list) == 0 && a.Format != formatJSON {
-		return a.say("nothing to clean")
+	if len(list) == 0 && a.Format != cmdline.FormatJSON {
+		return a.Say("nothing to clean")
 	}
-	err := a.emit(list, []string{"BATCH-JOB", "NAME", "STATE", "ON-DISK", "PATHS", "VERDICT"}, rows)
-	if removable && !o.remove && a.Format != formatJSON {
-		a.note("nothing was removed; repeat the command with --remove")
+	err := a.Emit(list, []string{"BATCH-JOB", "NAME", "STATE", "ON-DISK", "PATHS", "VERDICT"}, rows)
+	if removable && !o.remove && a.Format != cmdline.FormatJSON {
+		a.Note("nothing was removed; repeat the command with --remove")
 	}
 	return cmp.Or(err, failed)
 }

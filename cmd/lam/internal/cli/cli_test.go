@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/config"
 	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/internal/host/version"
@@ -22,10 +23,11 @@ import (
 // testApp returns an App that writes to the two buffers.
 func testApp(env map[string]string) (a *App, stdout, stderr *bytes.Buffer) {
 	stdout, stderr = new(bytes.Buffer), new(bytes.Buffer)
-	return &App{
-		Stdin: strings.NewReader(""), Stdout: stdout, Stderr: stderr, Format: formatTable,
-		Env: paths.Env{Get: func(k string) string { return env[k] }, UID: 1500, Temp: "/nonexistent"},
-	}, stdout, stderr
+	return &App{cmdline.Invocation{
+		Stdin:    strings.NewReader(""),
+		Output:   cmdline.Output{Stdout: stdout, Stderr: stderr, Format: cmdline.FormatTable},
+		Settings: cmdline.Settings{Env: paths.Env{Get: func(k string) string { return env[k] }, UID: 1500, Temp: "/nonexistent"}},
+	}}, stdout, stderr
 }
 
 func TestErrorsAreOneLine(t *testing.T) {
@@ -80,8 +82,8 @@ func TestExitCode(t *testing.T) {
 		err  error
 		want int
 	}{
-		{WithExit(3, errors.New("x")), 3},
-		{fmt.Errorf("outer: %w", WithExit(3, nil)), 3},
+		{cmdline.WithExit(3, errors.New("x")), 3},
+		{fmt.Errorf("outer: %w", cmdline.WithExit(3, nil)), 3},
 		{&apierror.Error{Exit: job.ExitCheckpoint}, job.ExitCheckpoint},
 		{errors.New("anything"), job.ExitInternal},
 	} {
@@ -113,7 +115,7 @@ func TestShowHealth(t *testing.T) {
 	if !strings.Contains(stdout.String(), "\x1b[31mmissing\x1b[0m") {
 		t.Errorf("no colour: %q", stdout)
 	}
-	a.Format = formatJSON
+	a.Format = cmdline.FormatJSON
 	stdout.Reset()
 	_ = a.showHealth(all)
 	if strings.Contains(stdout.String(), "\x1b") || !strings.Contains(stdout.String(), `"cure": "rest"`) {

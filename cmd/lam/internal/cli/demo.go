@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/bench"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/mpilib/mpich"
 	"github.com/lampause/lampause/job"
@@ -97,7 +98,7 @@ func (d *demo) run(ctx context.Context) error {
 	}
 	defer func() {
 		if herr := d.cluster.Halt(ctx); herr != nil {
-			d.app.note("the cluster of the demonstration could not be ended: %v", herr)
+			d.app.Note("the cluster of the demonstration could not be ended: %v", herr)
 		}
 	}()
 	defer d.show(ctx)()
@@ -110,7 +111,7 @@ func (d *demo) run(ctx context.Context) error {
 		return err
 	}
 	if !d.result.Equal {
-		return WithExit(job.ExitInternal, errors.New("the digits of the runs differ"))
+		return cmdline.WithExit(job.ExitInternal, errors.New("the digits of the runs differ"))
 	}
 	return nil
 }
@@ -119,9 +120,9 @@ func (d *demo) run(ctx context.Context) error {
 func interrupted(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return WithExit(job.ExitInternal, fmt.Errorf("the demonstration took more than %v and was ended: %w", demoLimit, err))
+		return cmdline.WithExit(job.ExitInternal, fmt.Errorf("the demonstration took more than %v and was ended: %w", demoLimit, err))
 	case ctx.Err() != nil:
-		return WithExit(exitInterrupted, errors.New("interrupted; the cluster of the demonstration is ended"))
+		return cmdline.WithExit(exitInterrupted, errors.New("interrupted; the cluster of the demonstration is ended"))
 	}
 	return err
 }
@@ -134,7 +135,7 @@ const exitInterrupted = 130
 // json the story goes to stderr.
 func (d *demo) tell(format string, args ...any) {
 	w := d.app.Stdout
-	if d.app.Format == formatJSON {
+	if d.app.Format == cmdline.FormatJSON {
 		w = d.app.Stderr
 	}
 	d.tellMu.Lock()
@@ -145,7 +146,7 @@ func (d *demo) tell(format string, args ...any) {
 // head prints the title of a step.
 func (d *demo) head(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	if d.app.Color && d.app.Format != formatJSON {
+	if d.app.Color && d.app.Format != cmdline.FormatJSON {
 		text = "\x1b[1m" + text + "\x1b[0m"
 	}
 	d.tell("%s", text)
@@ -159,10 +160,10 @@ func (d *demo) prepare(ctx context.Context) error {
 		}
 	}
 	if d.ranks < 1 || d.ranks&(d.ranks-1) != 0 || d.ranks > 64 {
-		return usage("--ranks %d: a power of two up to 64", d.ranks)
+		return cmdline.Usage("--ranks %d: a power of two up to 64", d.ranks)
 	}
 	if d.ranks > cores {
-		d.app.note("%d ranks on %d cores: MPI polls busily, so this takes long", d.ranks, cores)
+		d.app.Note("%d ranks on %d cores: MPI polls busily, so this takes long", d.ranks, cores)
 	}
 	if err := d.install(ctx); err != nil {
 		return err
@@ -174,7 +175,7 @@ func (d *demo) prepare(ctx context.Context) error {
 	d.head("build %s for %d ranks", d.kernel, d.ranks)
 	if err := bench.Build(ctx, d.dir, d.kernel); err != nil {
 		_ = os.RemoveAll(d.dir)
-		return WithExit(job.ExitUsage, err)
+		return cmdline.WithExit(job.ExitUsage, err)
 	}
 	d.program = filepath.Join(d.dir, d.kernel)
 	d.result.Kernel, d.result.Ranks = d.kernel, d.ranks
@@ -190,18 +191,18 @@ func (d *demo) install(ctx context.Context) error {
 	}
 	apt, err := exec.LookPath("apt-get")
 	if err != nil || d.app.Env.UID != 0 {
-		return WithExit(job.ExitNoNodes, fmt.Errorf("%w; please run: sudo %s", missing, mpich.Install))
+		return cmdline.WithExit(job.ExitNoNodes, fmt.Errorf("%w; please run: sudo %s", missing, mpich.Install))
 	}
 	d.head("install MPICH: %s", mpich.Install)
 	for _, args := range [][]string{{"update", "-qq"}, strings.Fields(mpich.Install)[1:]} {
 		cmd := exec.CommandContext(ctx, apt, args...)
 		cmd.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive")
 		if said, err := cmd.CombinedOutput(); err != nil {
-			return WithExit(job.ExitNoNodes, fmt.Errorf("apt-get %s: %w: %s", args[0], err, lastLine(string(said))))
+			return cmdline.WithExit(job.ExitNoNodes, fmt.Errorf("apt-get %s: %w: %s", args[0], err, lastLine(string(said))))
 		}
 	}
 	if err := needMPI(ctx); err != nil {
-		return WithExit(job.ExitNoNodes, fmt.Errorf("after the installation: %w", err))
+		return cmdline.WithExit(job.ExitNoNodes, fmt.Errorf("after the installation: %w", err))
 	}
 	return nil
 }

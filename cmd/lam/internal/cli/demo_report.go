@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
@@ -52,8 +53,8 @@ func storyLine(e control.Event) string {
 // report prints the result.
 func (d *demo) report() error {
 	r := &d.result
-	if d.app.Format == formatJSON {
-		return d.app.emitJSON(r)
+	if d.app.Format == cmdline.FormatJSON {
+		return d.app.EmitJSON(r)
 	}
 	verdict := "EQUAL in every digit"
 	if !r.Equal {
@@ -68,7 +69,7 @@ func (d *demo) report() error {
 	fmt.Fprintf(&b, "  job pause                       %7.0f ms\n", r.PauseMS)
 	fmt.Fprintf(&b, "  restart of the whole job        %7.0f ms  (%.2f)\n", r.RestartMS, ratio(r.PauseMS, r.RestartMS))
 	fmt.Fprintf(&b, "  the same, runtime booted anew   %7.0f ms  (%.2f)\n", r.RestartRebootMS, ratio(r.PauseMS, r.RestartRebootMS))
-	return d.app.say("%s", strings.TrimSuffix(b.String(), "\n"))
+	return d.app.Say("%s", strings.TrimSuffix(b.String(), "\n"))
 }
 
 func ratio(a, b float64) float64 {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/bench"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
@@ -42,7 +43,7 @@ func (d *demo) outcome(r *bench.Run) (bench.Outcome, error) {
 		return o, err
 	}
 	if o.Code != 0 || !strings.Contains(o.Stdout, "VERIFICATION SUCCESSFUL") {
-		return o, WithExit(job.ExitInternal, fmt.Errorf("%s ended with exit code %d: %s", d.kernel, o.Code, lastLine(o.Stdout+o.Stderr)))
+		return o, cmdline.WithExit(job.ExitInternal, fmt.Errorf("%s ended with exit code %d: %s", d.kernel, o.Code, lastLine(o.Stdout+o.Stderr)))
 	}
 	return o, nil
 }
@@ -78,7 +79,7 @@ func (d *demo) disturbed(ctx context.Context) error {
 			d.result.Recoveries = detail.Recoveries
 			return err
 		case !o.Outran(d.length):
-			return WithExit(job.ExitInternal, fmt.Errorf("%s was over before a node could fail; choose a longer kernel with --kernel", d.kernel))
+			return cmdline.WithExit(job.ExitInternal, fmt.Errorf("%s was over before a node could fail; choose a longer kernel with --kernel", d.kernel))
 		case d.result.Lost != "": // just as the job ended
 			if err := d.cluster.Revive(ctx, d.result.Lost); err != nil {
 				return err

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
@@ -35,7 +36,7 @@ func TestStoryLines(t *testing.T) {
 
 func TestDemoReport(t *testing.T) {
 	var out bytes.Buffer
-	d := &demo{app: &App{Stdout: &out, Format: formatTable}}
+	d := &demo{app: &App{cmdline.Invocation{Output: cmdline.Output{Stdout: &out, Format: cmdline.FormatTable}}}}
 	d.result = demoResult{
 		Kernel: "cg.B", Ranks: 4, Undisturbed: 9.1, Disturbed: 12.3, Lost: "n4", Epochs: 5, Equal: true, PauseMS: 170,
 		RestartMS: 240, RestartRebootMS: 2000, Digits: "head\nzeta 22.7\ncg.B VERIFICATION SUCCESSFUL\n",
@@ -54,7 +55,7 @@ func TestDemoReport(t *testing.T) {
 		t.Errorf("%v\n%s", err, out.String())
 	}
 	out.Reset()
-	d.app.Format = formatJSON
+	d.app.Format = cmdline.FormatJSON
 	var back demoResult
 	if err := d.report(); err != nil || json.Unmarshal(out.Bytes(), &back) != nil || back.Lost != "n4" || back.Equal {
 		t.Errorf("%v\n%s", err, out.String())
@@ -80,7 +81,7 @@ func TestDemoRefuses(t *testing.T) {
 
 func TestDemoTellsHowToInstall(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	d := &demo{app: &App{Env: paths.Env{UID: 1500}}}
+	d := &demo{app: &App{cmdline.Invocation{Settings: cmdline.Settings{Env: paths.Env{UID: 1500}}}}}
 	if err := d.install(t.Context()); apierror.ExitCode(err) != job.ExitNoNodes || !strings.Contains(err.Error(), "sudo apt-get install") {
 		t.Error(err)
 	}

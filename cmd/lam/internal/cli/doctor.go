@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/internal/doctor/selftest"
 	"github.com/lampause/lampause/journal/trial"
@@ -87,10 +88,10 @@ func newDoctor(a *App) *cobra.Command {
 				return a.showHosts(hosts.Examine(cmd.Context(), o))
 			}
 			if network != "" {
-				return usage("--network is for other hosts: name them with -H or --hostfile")
+				return cmdline.Usage("--network is for other hosts: name them with -H or --hostfile")
 			}
 			if wait <= 0 {
-				return usage("--wait %v: must be positive", wait)
+				return cmdline.Usage("--wait %v: must be positive", wait)
 			}
 			c, err := a.doctorConfig()
 			if err != nil {
@@ -124,14 +125,14 @@ func (a *App) examineHere(ctx context.Context, c doctor.Config, on hostFlags, qu
 	var verdicts []doctor.Result
 	if !quick {
 		if a.Terminal {
-			a.note("running test jobs, for %v at most", wait)
+			a.Note("running test jobs, for %v at most", wait)
 		}
 		verdicts, err = selftest.Run(ctx, append(c.Stage(stageSelfTest), "--wait", wait.String()), all)
 	}
 	if ctx.Err() != nil {
-		return WithExit(exitInterrupted, errors.New("interrupted"))
+		return cmdline.WithExit(exitInterrupted, errors.New("interrupted"))
 	}
-	if a.Format == formatJSON {
+	if a.Format == cmdline.FormatJSON {
 		all = append(all, doctor.Facts(ctx, c)...)
 	}
 	return cmp.Or(err, a.showHealth(append(all, verdicts...)))
@@ -208,22 +209,22 @@ func (a *App) doctorConfig() (doctor.Config, error) {
 func (a *App) showHealth(all []doctor.Result) error {
 	var err error
 	switch first := slices.IndexFunc(all, func(r doctor.Result) bool { return r.Verdict }); {
-	case a.Format == formatJSON:
-		err = a.emitJSON(all)
+	case a.Format == cmdline.FormatJSON:
+		err = a.EmitJSON(all)
 	case first < 0:
 		err = a.showResults("CHECK", all)
 	default:
-		err = cmp.Or(a.showResults("CHECK", all[:first]), a.say(""), a.showResults("VERDICT", all[first:]))
+		err = cmp.Or(a.showResults("CHECK", all[:first]), a.Say(""), a.showResults("VERDICT", all[first:]))
 	}
 	host, _ := os.Hostname() // the sentence holds without it
-	if request := doctor.ForAdministrator(all, host); err == nil && request != "" && a.Format != formatJSON {
-		err = a.say("\nTo your administrator: %q", request)
+	if request := doctor.ForAdministrator(all, host); err == nil && request != "" && a.Format != cmdline.FormatJSON {
+		err = a.Say("\nTo your administrator: %q", request)
 	}
 	if err != nil {
 		return err
 	}
 	if !doctor.Healthy(all) {
-		return WithExit(exitUnhealthy, nil)
+		return cmdline.WithExit(exitUnhealthy, nil)
 	}
 	return nil
 }
@@ -234,10 +235,10 @@ func (a *App) showResults(title string, all []doctor.Result) error {
 	for _, r := range all {
 		rows = append(rows, []string{r.Check, a.paint(r.Status), r.Detail})
 	}
-	err := a.emit(all, []string{title, a.paint("STATUS"), "DETAIL"}, rows)
+	err := a.Emit(all, []string{title, a.paint("STATUS"), "DETAIL"}, rows)
 	for _, r := range all {
 		if err == nil && r.Cure != "" {
-			err = a.say("\n%s: %s", r.Check, r.Cure)
+			err = a.Say("\n%s: %s", r.Check, r.Cure)
 		}
 	}
 	return err

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/hosts"
@@ -63,7 +64,7 @@ func (a *App) showHosts(all []hosts.Finding) error {
 	var rows [][]string
 	var results []doctor.Result
 	var cures []string
-	for _, g := range groups(all, a.Format == formatWide) {
+	for _, g := range groups(all, a.Format == cmdline.FormatWide) {
 		where := cmp.Or(foldNodes(g.hosts), "all")
 		rows = append(rows, []string{g.Check, a.paint(g.Status), where, g.text()})
 		results = append(results, g.Result)
@@ -72,16 +73,16 @@ func (a *App) showHosts(all []hosts.Finding) error {
 		}
 		cures = append(cures, fmt.Sprintf("\n%s (%s): %s\n", g.Check, where, g.Cure))
 	}
-	if err := a.emit(all, []string{"CHECK", a.paint("STATUS"), "HOSTS", "DETAIL"}, rows); err != nil {
+	if err := a.Emit(all, []string{"CHECK", a.paint("STATUS"), "HOSTS", "DETAIL"}, rows); err != nil {
 		return err
 	}
-	if a.Format != formatJSON {
+	if a.Format != cmdline.FormatJSON {
 		if _, err := fmt.Fprint(a.Stdout, strings.Join(cures, "")); err != nil {
 			return fmt.Errorf("print: %w", err)
 		}
 	}
 	if !doctor.Healthy(results) {
-		return WithExit(exitUnhealthy, nil)
+		return cmdline.WithExit(exitUnhealthy, nil)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
@@ -38,7 +39,7 @@ func newDrain(a *App) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			order := control.Drain{Off: off}
 			if by != "" && off {
-				return usage("--off takes back what --by asks for: give one of them")
+				return cmdline.Usage("--off takes back what --by asks for: give one of them")
 			}
 			if by != "" {
 				var err error
@@ -83,12 +84,12 @@ func parseBy(s string, now time.Time) (time.Time, error) {
 	for _, layout := range []string{"2006-01-02T15:04", "2006-01-02 15:04", time.RFC3339} {
 		if t, err := time.ParseInLocation(layout, s, now.Location()); err == nil {
 			if !t.After(now) {
-				return t, usage("--by %s is over", s)
+				return t, cmdline.Usage("--by %s is over", s)
 			}
 			return t, nil
 		}
 	}
-	return now, usage("--by %q: want a time like 18:00 or 2026-12-24T18:00, or a duration like 2h", s)
+	return now, cmdline.Usage("--by %q: want a time like 18:00 or 2026-12-24T18:00, or a duration like 2h", s)
 }
 
 // dateText writes a time for people, in their time zone.
@@ -98,7 +99,7 @@ func dateText(t time.Time) string { return t.Local().Format("Mon 2006-01-02 15:0
 func atLeastOne(word string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
-			return usage("missing %s: %s %s...", word, cmd.CommandPath(), word)
+			return cmdline.Usage("missing %s: %s %s...", word, cmd.CommandPath(), word)
 		}
 		return nil
 	}
@@ -118,14 +119,14 @@ func (a *App) showDrained(order control.Drain, done control.Drained) error {
 		if !done.By.IsZero() {
 			still = "will still have"
 		}
-		err = WithExit(job.ExitNoNodes, fmt.Errorf("%s %s ranks of job %s; nothing new goes there. They leave by themselves when there is a spare; or end the job (`lam vacate %s` keeps a checkpoint)",
+		err = cmdline.WithExit(job.ExitNoNodes, fmt.Errorf("%s %s ranks of job %s; nothing new goes there. They leave by themselves when there is a spare; or end the job (`lam vacate %s` keeps a checkpoint)",
 			job.NodeList(order.Nodes), still, strings.Join(left, ", "), left[0]))
 	}
-	if a.Format == formatJSON {
-		return cmp.Or(a.emitJSON(done), err)
+	if a.Format == cmdline.FormatJSON {
+		return cmp.Or(a.EmitJSON(done), err)
 	}
 	for _, l := range done.Jobs {
-		if perr := a.say("job %v (%s): %s", l.Job, l.Name, leaveText(l)); perr != nil {
+		if perr := a.Say("job %v (%s): %s", l.Job, l.Name, leaveText(l)); perr != nil {
 			return perr
 		}
 	}
@@ -133,9 +134,9 @@ func (a *App) showDrained(order control.Drain, done control.Drained) error {
 		return err
 	}
 	if !done.By.IsZero() {
-		return a.say("%s: nothing new goes there from now on; to be free by %s", job.NodeList(order.Nodes), dateText(done.By))
+		return a.Say("%s: nothing new goes there from now on; to be free by %s", job.NodeList(order.Nodes), dateText(done.By))
 	}
-	return a.say("%s: no ranks are left there", job.NodeList(order.Nodes))
+	return a.Say("%s: no ranks are left there", job.NodeList(order.Nodes))
 }
 
 // leaveText says how the ranks of a job left nodes.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/mpilib"
 	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
@@ -27,7 +28,7 @@ func (w *fabric) checkSettings(ctx context.Context) error {
 		return nil
 	}
 	if err := rankenv.CheckFabricSettings(ctx, string(*w), os.Environ()); err != nil {
-		return WithExit(job.ExitConfig, err)
+		return cmdline.WithExit(job.ExitConfig, err)
 	}
 	return nil
 }
@@ -63,10 +64,10 @@ func (o *batchOptions) checkLibrary(getenv func(string) string) error {
 		return nil
 	}
 	if cmp.Or(string(o.fabric), getenv("LAM_FABRIC"), "off") == "off" {
-		return usage("--lam-mpi-library: needs --lam-fabric=rdma or --lam-fabric=socket")
+		return cmdline.Usage("--lam-mpi-library: needs --lam-fabric=rdma or --lam-fabric=socket")
 	}
 	if _, err := mpilib.FindSubstitute(string(o.mpiLibrary), getenv("LD_LIBRARY_PATH")); err != nil {
-		return usage("--lam-mpi-library %s: %v", o.mpiLibrary, err)
+		return cmdline.Usage("--lam-mpi-library %s: %v", o.mpiLibrary, err)
 	}
 	return nil
 }

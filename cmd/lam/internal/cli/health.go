@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -30,13 +31,13 @@ func (h *healthFlags) daemonArgs(f *pflag.FlagSet) ([]string, error) {
 	words := strings.Fields(h.command)
 	switch {
 	case len(words) == 0 && (f.Changed("health") || f.Changed("health-interval") || f.Changed("health-timeout")):
-		return nil, usage("which health check? Give --health COMMAND")
+		return nil, cmdline.Usage("which health check? Give --health COMMAND")
 	case len(words) == 0:
 		return nil, nil
 	case h.interval <= 0 || h.timeout <= 0:
-		return nil, usage("--health-interval %v, --health-timeout %v: both must be positive", h.interval, h.timeout)
+		return nil, cmdline.Usage("--health-interval %v, --health-timeout %v: both must be positive", h.interval, h.timeout)
 	case strings.HasPrefix(words[0], "./") || strings.HasPrefix(words[0], "../"):
-		return nil, usage("--health %s: the check runs in / on each node; give its whole path", words[0])
+		return nil, cmdline.Usage("--health %s: the check runs in / on each node; give its whole path", words[0])
 	}
 	return []string{"--health", h.command, "--health-interval", h.interval.String(), "--health-timeout", h.timeout.String()}, nil
 }
@@ -60,7 +61,7 @@ func (a *App) noteUnhealthy(ctx context.Context, c *control.Client, asked []job.
 	nodes, _ := c.Nodes(ctx) //nolint:errcheck // the order was carried out
 	for _, n := range nodes {
 		if n.Drained && n.Unhealthy != "" && slices.Contains(asked, n.Node) {
-			a.note("%s stays drained until it passes its health check: %s", n.Node, n.Unhealthy)
+			a.Note("%s stays drained until it passes its health check: %s", n.Node, n.Unhealthy)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/hostfile"
 	"github.com/lampause/lampause/job"
@@ -39,29 +40,29 @@ func (a *App) hostOptions(h hostFlags) (hosts.Options, error) {
 	o := hosts.Options{
 		Launcher: strings.Fields(h.launcher), Ship: h.ship, Version: version.Build().String(),
 		RuntimeDir: a.Env.Get("LAM_RUNTIME_DIR"), StateDir: a.Env.Get("LAM_STATE_DIR"),
-		Say: func(line string) { a.note("%s", line) },
+		Say: func(line string) { a.Note("%s", line) },
 	}
 	var err error
 	switch {
 	case h.file != "" && h.list != "":
-		return o, usage("--hostfile and -H both name the hosts: choose one")
+		return o, cmdline.Usage("--hostfile and -H both name the hosts: choose one")
 	case h.file != "":
 		o.Hosts, err = hostfile.Read(h.file)
 	default:
 		o.Hosts, err = hostfile.ParseList("--host", h.list)
 	}
 	if err != nil {
-		return o, WithExit(job.ExitConfig, err)
+		return o, cmdline.WithExit(job.ExitConfig, err)
 	}
 	if len(o.Launcher) == 0 {
-		return o, usage("--launcher: no command")
+		return o, cmdline.Usage("--launcher: no command")
 	}
 	if h.net != "" {
 		if o.Net, err = netip.ParsePrefix(h.net); err != nil {
-			return o, usage("--net %q: not a network like 10.1.0.0/16", h.net)
+			return o, cmdline.Usage("--net %q: not a network like 10.1.0.0/16", h.net)
 		}
 	}
-	o.Lamd, err = a.lamd()
+	o.Lamd, err = a.Lamd()
 	return o, err
 }
 
@@ -81,10 +82,10 @@ func (a *App) scraped(option string) ([]string, error) {
 	}
 	at, err := netip.ParseAddrPort(full)
 	if err != nil || at.Port() == 0 {
-		return nil, WithExit(exit, fmt.Errorf("%s %q: want PORT, or IP:PORT as in 0.0.0.0:7945", name, text))
+		return nil, cmdline.WithExit(exit, fmt.Errorf("%s %q: want PORT, or IP:PORT as in 0.0.0.0:7945", name, text))
 	}
 	if use := nodeapi.PortUse(int(at.Port())); use != "" {
-		return nil, WithExit(exit, fmt.Errorf("%s %q: the daemons have port %d for %s", name, text, at.Port(), use))
+		return nil, cmdline.WithExit(exit, fmt.Errorf("%s %q: the daemons have port %d for %s", name, text, at.Port(), use))
 	}
 	return []string{"--metrics", full}, nil
 }
@@ -131,10 +132,10 @@ func newGrow(a *App) *cobra.Command {
 			if on.list == "" {
 				on.list = strings.Join(args, ",")
 			} else if len(args) > 0 {
-				return usage("-H and %s both name hosts: choose one", args[0])
+				return cmdline.Usage("-H and %s both name hosts: choose one", args[0])
 			}
 			if !on.given() {
-				return usage("missing HOST: %s HOST...", cmd.CommandPath())
+				return cmdline.Usage("missing HOST: %s HOST...", cmd.CommandPath())
 			}
 			o, err := a.hostOptions(on)
 			if err != nil {
@@ -166,18 +167,18 @@ func (a *App) haltHosts(cmd *cobra.Command, c *local.Cluster, purge bool) error 
 	}
 	done, missed, err := hosts.Halt(cmd.Context(), c.Dirs, c, client, purge)
 	for _, n := range missed {
-		a.note("%s could not be told: `lam halt -H %s` ends what it has, once it can be reached", n, n)
+		a.Note("%s could not be told: `lam halt -H %s` ends what it has, once it can be reached", n, n)
 	}
 	if file := c.Authority(c.ID); len(missed) > 0 {
 		if _, serr := os.Stat(file); serr == nil { // the cluster was booted here
-			a.note("if that never happens, remove %s, or every `lam grow` will look for them", file)
+			a.Note("if that never happens, remove %s, or every `lam grow` will look for them", file)
 		}
 	}
 	if err != nil {
 		return err
 	}
 	if done.KeptState != "" {
-		a.note("images of jobs are kept in %s on each host (lam halt --purge removes them)", done.KeptState)
+		a.Note("images of jobs are kept in %s on each host (lam halt --purge removes them)", done.KeptState)
 	}
 	return nil
 }

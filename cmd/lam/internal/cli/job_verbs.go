@@ -12,8 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/cmdline/fileflags"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
@@ -55,10 +56,10 @@ func newCheckpoint(a *App) *cobra.Command {
 				if stop(); err != nil {
 					return err
 				}
-				if a.Format == formatJSON {
-					return a.emitJSON(done)
+				if a.Format == cmdline.FormatJSON {
+					return a.EmitJSON(done)
 				}
-				return a.say("job %v: %v", id, done)
+				return a.Say("job %v: %v", id, done)
 			})
 		},
 	}
@@ -77,10 +78,10 @@ func (a *App) store(cmd *cobra.Command, id job.ID, dir string, do func(context.C
 	if stop(); err != nil {
 		return err
 	}
-	if a.Format == formatJSON {
-		return a.emitJSON(done)
+	if a.Format == cmdline.FormatJSON {
+		return a.EmitJSON(done)
 	}
-	return a.say("job %v: epoch %d is in %s, %s, of which %s had to be written, stall %.1f ms",
+	return a.Say("job %v: epoch %d is in %s, %s, of which %s had to be written, stall %.1f ms",
 		id, done.Epoch, done.Dir, job.SizeText(done.Bytes), job.SizeText(done.Stored), done.StallMS)
 }
 
@@ -123,7 +124,7 @@ func newRestart(a *App) *cobra.Command {
 				}
 			}
 			if is.Normal != "" {
-				a.note("job %v was urgent, and goes on as a normal one: %s", is.Job, is.Normal)
+				a.Note("job %v was urgent, and goes on as a normal one: %s", is.Job, is.Normal)
 			}
 			printed, err := control.ParseCursor(is.Printed)
 			if err != nil {
@@ -142,13 +143,13 @@ func newRestart(a *App) *cobra.Command {
 			switch {
 			case attach:
 				if a.watchRestart(cmd.Context(), is.Job); cmd.Context().Err() != nil {
-					return WithExit(128+int(syscall.SIGINT), fmt.Errorf("job %v goes on restarting: `lam attach %[1]v` shows its output, `lam kill %[1]v` ends it", is.Job))
+					return cmdline.WithExit(128+int(syscall.SIGINT), fmt.Errorf("job %v goes on restarting: `lam attach %[1]v` shows its output, `lam kill %[1]v` ends it", is.Job))
 				}
 				return a.attach(cmd.Context(), is.Job, mpirun.AttachOptions{})
-			case a.Format == formatJSON:
-				return a.emitJSON(control.Submitted{Job: is.Job, Normal: is.Normal})
+			case a.Format == cmdline.FormatJSON:
+				return a.EmitJSON(control.Submitted{Job: is.Job, Normal: is.Normal})
 			}
-			return a.say("job %v: restarting", is.Job)
+			return a.Say("job %v: restarting", is.Job)
 		},
 	}
 	cmd.Flags().BoolVar(&attach, "attach", false, "show the job's output and end with its exit code, as mpirun does")
@@ -185,7 +186,7 @@ func (a *App) restart(ctx context.Context, what, noSpare string, on job.OnConfli
 		return is, err
 	}
 	defer time.AfterFunc(3*time.Second, func() {
-		a.note("waiting until it is certain that the job runs nowhere else, which may take a minute. If its cluster was lost, make sure that the nodes are off")
+		a.Note("waiting until it is certain that the job runs nowhere else, which may take a minute. If its cluster was lost, make sure that the nodes are off")
 	}).Stop()
 	how := control.Shared{Dir: dir, Epoch: epoch, NoSpare: noSpare, OnConflict: on, OldPrograms: strings.Join(helper.Dirs(a.Env.Get), ":")}
 	if dir != "" {
@@ -213,7 +214,7 @@ func (a *App) awaitRefusal(ctx context.Context, id job.ID) error {
 		return apierror.New(apierror.NoSpace, "job %v: %s", id, j.Reason).WithExit(job.ExitConflict)
 	}
 	if err == nil && j.ExitCode != nil && *j.ExitCode == job.ExitConflict {
-		return WithExit(job.ExitConflict, fmt.Errorf("job %v: %s", id, j.Reason))
+		return cmdline.WithExit(job.ExitConflict, fmt.Errorf("job %v: %s", id, j.Reason))
 	}
 	return nil
 }
@@ -260,7 +261,7 @@ func epochArg(text string) (job.ID, job.Epoch, error) {
 	}
 	n, err := strconv.ParseUint(number, 10, 64)
 	if err != nil || n == 0 {
-		return 0, 0, usage("epoch %q: not a positive number (lam job %v lists them)", number, id)
+		return 0, 0, cmdline.Usage("epoch %q: not a positive number (lam job %v lists them)", number, id)
 	}
 	return id, job.Epoch(n), nil
 }
@@ -305,12 +306,4 @@ func (a *App) verb(v control.Verb, short, long string) *cobra.Command {
 			return a.withJob(args[0], func(c *control.Client, id job.ID) error { return c.Do(cmd.Context(), id, v) })
 		},
 	}
-}
-
-// say prints one line on stdout.
-func (a *App) say(format string, args ...any) error {
-	if _, err := fmt.Fprintf(a.Stdout, format+"\n", args...); err != nil {
-		return fmt.Errorf("print: %w", err)
-	}
-	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
@@ -36,7 +37,7 @@ func newNodes(a *App) *cobra.Command {
 // rankList writes the ranks of a node as JOB:RANK, in ranges unless the format is
 // wide.
 func (a *App) rankList(ranks []string) string {
-	if a.Format == formatWide {
+	if a.Format == cmdline.FormatWide {
 		return strings.Join(ranks, ",")
 	}
 	var jobs []string
@@ -103,7 +104,7 @@ func (a *App) showNodes(nodes []control.Node) error {
 	if nodes == nil {
 		nodes = []control.Node{}
 	}
-	return a.emit(nodes, header, rows)
+	return a.Emit(nodes, header, rows)
 }
 
 // unfitText says which nodes a spare cannot replace, and why.

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/hostfile"
@@ -29,9 +30,6 @@ import (
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/lamd/local"
 )
-
-// sharedPorts is where clusters that may share hosts find free ports.
-const sharedPorts = "7950-8077"
 
 func newPrivate(a *App) *cobra.Command {
 	return &cobra.Command{
@@ -54,7 +52,7 @@ type privateCluster struct {
 func (a *App) holdPrivate(ctx context.Context) error {
 	var r private.Request
 	if err := json.NewDecoder(a.Stdin).Decode(&r); err != nil {
-		return usage("mpirun starts this command; to run a job, use mpirun")
+		return cmdline.Usage("mpirun starts this command; to run a job, use mpirun")
 	}
 	signal.Notify(make(chan os.Signal, 1), unix.SIGPIPE) // nobody may read our messages any more
 	needed, cancel := context.WithCancel(ctx)
@@ -70,9 +68,9 @@ func (a *App) holdPrivate(ctx context.Context) error {
 	}
 	if err != nil {
 		noNetwork := kernel.CanCheckpoint() == nil && kernel.ForbidsNetwork()
-		return a.emitJSON(private.Reply{Error: apierror.Of(err), NoNetwork: noNetwork})
+		return a.EmitJSON(private.Reply{Error: apierror.Of(err), NoNetwork: noNetwork})
 	}
-	if a.emitJSON(private.Reply{Dirs: p.dirs, Hosts: used}) == nil {
+	if a.EmitJSON(private.Reply{Dirs: p.dirs, Hosts: used}) == nil {
 		<-needed.Done()
 	}
 	return p.end(context.WithoutCancel(ctx))
@@ -81,7 +79,7 @@ func (a *App) holdPrivate(ctx context.Context) error {
 func (a *App) newPrivateCluster(onHosts bool) (*privateCluster, error) {
 	usual, err := paths.Host(a.Env)
 	if err = cmp.Or(a.Config, err); err != nil {
-		return nil, WithExit(job.ExitConfig, err)
+		return nil, cmdline.WithExit(job.ExitConfig, err)
 	}
 	name := "run-" + strings.ToLower(rand.Text()[:6])
 	p := &privateCluster{App: *a, dirs: paths.Dirs{Runtime: usual.Runtime + "-" + name, State: filepath.Join(usual.State, name)}}
@@ -98,7 +96,7 @@ func (a *App) newPrivateCluster(onHosts bool) (*privateCluster, error) {
 
 // boot returns the hosts of the job.
 func (p *privateCluster) boot(ctx context.Context, r private.Request) ([]job.HostSlots, error) {
-	lamd, err := p.lamd()
+	lamd, err := p.Lamd()
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +104,7 @@ func (p *privateCluster) boot(ctx context.Context, r private.Request) ([]job.Hos
 	if err != nil {
 		return nil, fmt.Errorf("name of this machine: %w", err)
 	}
-	pods, err := p.podRange("")
+	pods, err := p.PodRange("")
 	if err != nil {
 		return nil, err
 	}
@@ -125,9 +123,9 @@ func (p *privateCluster) boot(ctx context.Context, r private.Request) ([]job.Hos
 }
 
 func (p *privateCluster) bootOn(ctx context.Context, lamd string, nodes []hostfile.Entry, pods job.PodRange) error {
-	ports, err := hosts.ParsePorts(cmp.Or(p.Env.Get("LAM_BATCH_PORTS"), sharedPorts))
+	ports, err := hosts.ParsePorts(cmp.Or(p.Env.Get("LAM_BATCH_PORTS"), cmdline.SharedPorts))
 	if err != nil {
-		return WithExit(job.ExitConfig, fmt.Errorf("LAM_BATCH_PORTS: %w", err))
+		return cmdline.WithExit(job.ExitConfig, fmt.Errorf("LAM_BATCH_PORTS: %w", err))
 	}
 	var names []string
 	for _, e := range nodes {
@@ -135,7 +133,7 @@ func (p *privateCluster) bootOn(ctx context.Context, lamd string, nodes []hostfi
 	}
 	p.bootArgs = "-H " + strings.Join(names, ",")
 	_, err = hosts.Boot(ctx, hosts.Options{
-		Hosts: nodes, Launcher: hosts.DefaultLauncher(), Lamd: lamd, Version: version.Build().String(), Wait: local.DefaultWait, Daemon: podRangeArgs(pods),
+		Hosts: nodes, Launcher: hosts.DefaultLauncher(), Lamd: lamd, Version: version.Build().String(), Wait: local.DefaultWait, Daemon: cmdline.PodRangeArgs(pods),
 		Network: "tap", Ports: ports, RuntimeDir: p.dirs.Runtime, StateDir: p.dirs.State, Say: func(string) {},
 	})
 	return err
@@ -164,14 +162,14 @@ func (p *privateCluster) end(ctx context.Context) error {
 	} else {
 		var missed []job.NodeID
 		if _, missed, err = hosts.Halt(ctx, c.Dirs, c, client, !keep); len(missed) > 0 {
-			p.note("%[1]s could not be halted. Once it can be reached: LAM_RUNTIME_DIR=%[2]s %[3]s lam halt -H %[1]s",
+			p.Note("%[1]s could not be halted. Once it can be reached: LAM_RUNTIME_DIR=%[2]s %[3]s lam halt -H %[1]s",
 				usertext.ShellWord(foldNodes(missed)), usertext.ShellWord(p.dirs.Runtime), state)
 		}
 		err = cmp.Or(err, local.ForgetAuthority(c)) // no host joins this cluster again
 		_ = os.Remove(p.dirs.State)                 // fails if images are kept
 	}
 	if keep {
-		p.note("checkpoints are kept. To resume: export %s; lam boot %s; lam restart 1 --attach", state, p.bootArgs)
+		p.Note("checkpoints are kept. To resume: export %s; lam boot %s; lam restart 1 --attach", state, p.bootArgs)
 	}
 	return err
 }
@@ -190,7 +188,7 @@ func (p *privateCluster) vacate(ctx context.Context, client *control.Client) (ke
 			continue
 		}
 		if err := client.Do(ctx, j.Job, control.Vacate); err != nil {
-			p.note("job %v is stopped without a last checkpoint: %v", j.Job, err)
+			p.Note("job %v is stopped without a last checkpoint: %v", j.Job, err)
 		}
 	}
 	return keep || err != nil

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
+	"github.com/lampause/lampause/internal/cmdline/fileflags"
 )
 
 // promotion is a value of mpirun's --promotion; "" leaves the choice to mpirun.

@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/hosts"
@@ -42,7 +43,7 @@ func (o *batchOptions) scriptFlags() *pflag.FlagSet {
 	o.flags = f
 	_ = f.MarkHidden("lam-name") // the flag exists
 	f.IntVar(&o.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
-	f.StringVar(&o.ports, "lam-ports", sharedPorts, "on several nodes, the job takes four free TCP and UDP ports from `FIRST-LAST`")
+	f.StringVar(&o.ports, "lam-ports", cmdline.SharedPorts, "on several nodes, the job takes four free TCP and UDP ports from `FIRST-LAST`")
 	o.promotion.addTo(f)
 	o.fabric.addTo(f)
 	o.mpiLibrary.addTo(f)
@@ -53,18 +54,18 @@ func (o *batchOptions) scriptFlags() *pflag.FlagSet {
 // parseScriptFlags reads and checks the flags, so that a mistake shows before the job has waited in the queue.
 func (a *App) parseScriptFlags(cmd *cobra.Command, o *batchOptions, f *pflag.FlagSet, args []string) error {
 	if err := f.Parse(args); err != nil {
-		return flagError(cmd, err)
+		return cmdline.FlagError(cmd, err)
 	}
 	if err := a.presets(f); err != nil {
 		return err
 	}
 	switch _, err := hosts.ParsePorts(o.ports); {
 	case err != nil:
-		return usage("--lam-ports: %v", err)
+		return cmdline.Usage("--lam-ports: %v", err)
 	case o.spares < 0 || o.interval < 0 || o.margin < 0:
-		return usage("--lam-spares, --lam-interval and --lam-margin must not be negative")
+		return cmdline.Usage("--lam-spares, --lam-interval and --lam-margin must not be negative")
 	case o.afresh && o.onConflict != job.ConflictRefuse:
-		return usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
+		return cmdline.Usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
 	}
 	return o.checkLibrary(a.Env.Get)
 }
@@ -85,7 +86,7 @@ func newProtect(a *App) *cobra.Command {
 				return cmd.Help()
 			}
 			if err != nil {
-				return a.stopScript(flagError(cmd, err))
+				return a.stopScript(cmdline.FlagError(cmd, err))
 			}
 			lam, err := os.Executable()
 			if err = errors.Join(err, script.Disinherit()); err != nil {
@@ -94,14 +95,14 @@ func newProtect(a *App) *cobra.Command {
 			if given.NArg() == 0 {
 				line, err := script.Restart(lam, args)
 				if err != nil {
-					return a.stopScript(usage("%v", err))
+					return a.stopScript(cmdline.Usage("%v", err))
 				}
 				_, err = fmt.Fprintln(a.Stdout, line)
 				return err
 			}
 			s, err := script.Open(given.Args())
 			if err != nil {
-				return usage("%v", err)
+				return cmdline.Usage("%v", err)
 			}
 			if script.Inside(os.Getenv) {
 				return s.Exec()
@@ -150,13 +151,13 @@ func withSubmitted(getenv func(string) string, variables []string) func(string) 
 func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) (err error) {
 	defer func() { a.restoreOutput(ctx, o, err) }()
 	if a.Env.Get("SLURM_HET_SIZE") != "" {
-		return usage("heterogeneous jobs are not supported")
+		return cmdline.Usage("heterogeneous jobs are not supported")
 	}
 	if err := s.CheckResumes(); err != nil {
-		return WithExit(job.ExitConfig, err)
+		return cmdline.WithExit(job.ExitConfig, err)
 	}
 	if line := s.Repeated(); line != "" {
-		a.note("%q comes before lam protect, and so runs twice now and again in every run: move it below", line)
+		a.Note("%q comes before lam protect, and so runs twice now and again in every run: move it below", line)
 	}
 	if o.script, s.PassWarning = s, o.passWarning; s.IsJob() {
 		o.name = batchjobs.ScriptStep
@@ -168,7 +169,7 @@ func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) (e
 		return a.protectOnNodes(ctx, o, s.Argv(), len(s.Settings.Variables) > 0)
 	}
 	if o.spares > 0 && !o.quiet {
-		a.note("the job has one node, and so no spares; ask for more with --nodes")
+		a.Note("the job has one node, and so no spares; ask for more with --nodes")
 	}
 	return a.batch(ctx, o, s.Argv())
 }
@@ -190,7 +191,7 @@ func (a *App) unprotected(ctx context.Context, o *batchOptions, s *script.Script
 		return err
 	}
 	batchjobs.Unprotected(ctx, a.Env.Get, sys, dir, why)
-	a.note("cannot protect the job, which runs without checkpoints: %v", why)
+	a.Note("cannot protect the job, which runs without checkpoints: %v", why)
 	return s.Exec()
 }
 
@@ -205,7 +206,7 @@ func newScriptHelpers() []*cobra.Command {
 			}
 			err, code := script.Start(args[0], args[1:]), syscall.ENOENT
 			errors.As(err, &code)
-			return WithExit(int(code), err) // Slurm also ends with the errno
+			return cmdline.WithExit(int(code), err) // Slurm also ends with the errno
 		},
 	}, {
 		Use: script.StandInCommand + " COMMAND...", Short: "Run in the place of a command of Slurm",

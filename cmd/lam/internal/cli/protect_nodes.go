@@ -7,6 +7,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/lamd/hosts"
 )
 
@@ -15,7 +16,7 @@ import (
 func (a *App) protectOnNodes(ctx context.Context, o *batchOptions, argv []string, submitted bool) error {
 	cluster, err := a.allocation().Script(ctx, o.spares, o.mpirunFlags())
 	if err != nil {
-		return usage("%v", err)
+		return cmdline.Usage("%v", err)
 	}
 	if err := a.configure(cluster, o); err != nil {
 		return err
@@ -26,16 +27,16 @@ func (a *App) protectOnNodes(ctx context.Context, o *batchOptions, argv []string
 
 // configure chooses the daemon of a cluster, its ports and the addresses of its pods.
 func (a *App) configure(cluster *slurm.OnNodes, o *batchOptions) error {
-	pods, err := a.podRange("")
+	pods, err := a.PodRange("")
 	if err != nil {
 		return err
 	}
-	cluster.On.Daemon = append(cluster.On.Daemon, podRangeArgs(pods)...)
-	if cluster.On.Lamd, err = a.lamd(); err != nil {
+	cluster.On.Daemon = append(cluster.On.Daemon, cmdline.PodRangeArgs(pods)...)
+	if cluster.On.Lamd, err = a.Lamd(); err != nil {
 		return err
 	}
 	if cluster.On.Ports, err = hosts.ParsePorts(o.ports); err != nil {
-		return usage("--lam-ports: %v", err)
+		return cmdline.Usage("--lam-ports: %v", err)
 	}
 	return nil
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
-	"github.com/lampause/lampause/cmd/lam/internal/cli/progress"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/cmdline/progress"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
@@ -43,14 +44,14 @@ func newResume(a *App) *cobra.Command {
 			siteFlag := func(name, _ string) bool { return script.SiteFlag(ctx, name, "-") }
 			c, err := script.Parse(args, own, siteFlag)
 			if err != nil || len(c.Script) == 0 {
-				return usage("missing JOB: lam resume JOB [OPTIONS]")
+				return cmdline.Usage("missing JOB: lam resume JOB [OPTIONS]")
 			}
 			word := c.Script[0]
 			if c, err = script.Parse(slices.Concat(args[:len(args)-len(c.Script)], c.Script[1:]), own, siteFlag); err == nil {
 				err = own.Parse(c.Own)
 			}
 			if err != nil {
-				return flagError(cmd, err)
+				return cmdline.FlagError(cmd, err)
 			}
 			s := findBatch(a, o.dir)
 			jobs, err := batchNamed(ctx, a, s, word)
@@ -61,7 +62,7 @@ func newResume(a *App) *cobra.Command {
 				return orNoBatchJob(word, resumeSuspended(cmd, a, word, args))
 			}
 			if len(jobs) > 1 {
-				return usage("job %s is an array: name one task, such as %s (`lam job %[1]s` lists them)", word, jobs[len(jobs)-1].ID)
+				return cmdline.Usage("job %s is an array: name one task, such as %s (`lam job %[1]s` lists them)", word, jobs[len(jobs)-1].ID)
 			}
 			return resumeBatch(cmd, a, s, jobs[0], &o, c)
 		},
@@ -73,9 +74,9 @@ func resumeSuspended(cmd *cobra.Command, a *App, word string, args []string) err
 	return a.withJob(word, func(c *control.Client, id job.ID) error {
 		if err := cmd.Flags().Parse(args); err != nil {
 			if !clusterMayHave(cmd.Context(), a, id) {
-				return usage("%s", noBatchJob(word))
+				return cmdline.Usage("%s", cmdline.NoBatchJob(word))
 			}
-			return flagError(cmd, err)
+			return cmdline.FlagError(cmd, err)
 		}
 		if err := exactly("JOB")(cmd, cmd.Flags().Args()); err != nil {
 			return err
@@ -84,7 +85,7 @@ func resumeSuspended(cmd *cobra.Command, a *App, word string, args []string) err
 			return err
 		}
 		if j, err := c.Job(cmd.Context(), id); err == nil && j.YieldsTo != 0 { // it is resumed in any case
-			a.note("job %v stands still until urgent job %v has ended", id, j.YieldsTo)
+			a.Note("job %v stands still until urgent job %v has ended", id, j.YieldsTo)
 		}
 		return nil
 	})
@@ -92,10 +93,10 @@ func resumeSuspended(cmd *cobra.Command, a *App, word string, args []string) err
 
 // resumeBatch submits a batch job again, with the options of c. given has lam's part of them.
 func resumeBatch(cmd *cobra.Command, a *App, s *batchjobs.Survey, j *batchjobs.Job, given *batchOptions, c script.Command) error {
-	sub := &script.Submission{Command: c, Stdout: a.Stdout, Stderr: a.Stderr, Warn: func(text string) { a.note("%s", text) }}
+	sub := &script.Submission{Command: c, Stdout: a.Stdout, Stderr: a.Stderr, Warn: func(text string) { a.Note("%s", text) }}
 	r, err := j.Request(sub.Warn)
 	if err != nil {
-		return usage("cannot resume %s: %v", j.ID, err)
+		return cmdline.Usage("cannot resume %s: %v", j.ID, err)
 	}
 	if given.afresh || given.onConflict != job.ConflictRefuse {
 		r.Flags, r.Env = slices.DeleteFunc(r.Flags, conflictChoice.MatchString), slices.DeleteFunc(r.Env, conflictChoice.MatchString)
@@ -104,7 +105,7 @@ func resumeBatch(cmd *cobra.Command, a *App, s *batchjobs.Survey, j *batchjobs.J
 	if err := a.parseScriptFlags(cmd, &o, o.scriptFlags(), slices.Concat(r.Flags, c.Own)); err != nil {
 		return err
 	}
-	if dir := filepath.Dir(j.Dir); !filepath.IsAbs(o.dir) || resolved(o.dir) != dir { // else the job keeps the path that it knows
+	if dir := filepath.Dir(j.Dir); !filepath.IsAbs(o.dir) || cmdline.ResolvePath(o.dir) != dir { // else the job keeps the path that it knows
 		if err := o.flags.Set("lam-dir", dir); err != nil {
 			return err
 		}
@@ -117,7 +118,7 @@ func resumeBatch(cmd *cobra.Command, a *App, s *batchjobs.Survey, j *batchjobs.J
 	}
 	sub.Accepted = func(id, _ string) {
 		if c := j.Checkpoint; c != nil && !o.quiet && progress.On(a.Stderr, "any") != nil {
-			a.note("job %s will continue job %s from checkpoint %d, taken %s ago; `lam job %[1]s` shows it", id, j.ID, c.Epoch, spanText(c.Age))
+			a.Note("job %s will continue job %s from checkpoint %d, taken %s ago; `lam job %[1]s` shows it", id, j.ID, c.Epoch, spanText(c.Age))
 		}
 	}
 	return passExit(s.Resume(cmd.Context(), j, r, sub))

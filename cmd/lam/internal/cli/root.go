@@ -3,13 +3,12 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/lampause/lampause/cmd/lam/internal/cli/proctool"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/usertext/nearest"
 )
 
@@ -46,7 +45,7 @@ func newRoot(a *App) *cobra.Command {
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)
 	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", ".FlagUsagesWrapped 100 "))
-	root.SetFlagErrorFunc(flagError)
+	root.SetFlagErrorFunc(cmdline.FlagError)
 	root.SuggestionsMinimumDistance = 2
 	root.PersistentFlags().VarP((*formatFlag)(&a.Format), "output", "o", "how to print: table, wide (nothing shortened) or json")
 	root.CompletionOptions.DisableDefaultCmd = true
@@ -76,7 +75,7 @@ func (f *formatFlag) String() string { return string(*f) }
 
 // Set accepts a known format only.
 func (f *formatFlag) Set(s string) error {
-	if s != formatTable && s != formatWide && s != formatJSON {
+	if s != cmdline.FormatTable && s != cmdline.FormatWide && s != cmdline.FormatJSON {
 		return fmt.Errorf("must be table, wide or json")
 	}
 	*f = formatFlag(s)
@@ -89,43 +88,9 @@ func (f *formatFlag) Type() string { return "format" }
 // unknownCommand names the nearest command there is.
 func unknownCommand(cmd *cobra.Command, word string) error {
 	if s := cmd.SuggestionsFor(word); len(s) > 0 {
-		return usage("unknown command %q; did you mean %q? (%s --help lists all)", word, cmp.Or(nearest.Word(word, s), s[0]), cmd.CommandPath())
+		return cmdline.Usage("unknown command %q; did you mean %q? (%s --help lists all)", word, cmp.Or(nearest.Word(word, s), s[0]), cmd.CommandPath())
 	}
-	return usage("unknown command %q (%s --help lists all)", word, cmd.CommandPath())
-}
-
-// flagError makes one line of a wrong flag, with the nearest known one.
-func flagError(cmd *cobra.Command, err error) error {
-	text := strings.TrimSpace(strings.SplitN(err.Error(), "\n", 2)[0])
-	if word, ok := strings.CutPrefix(text, "unknown flag: --"); ok {
-		if near := nearestFlag(cmd, word); near != "" {
-			return usage("unknown flag --%s; did you mean --%s? (%s --help lists all)", word, near, cmd.CommandPath())
-		}
-	}
-	// The error text of strconv is not meant for users.
-	if i := strings.Index(text, "strconv."); i >= 0 {
-		text = text[:i] + "not a whole number"
-		if strings.HasSuffix(err.Error(), strconv.ErrRange.Error()) {
-			text += " of this size"
-		}
-	}
-	text = strings.ReplaceAll(text, "time: invalid duration", "not a duration like 30s:")
-	return usage("%s (%s --help lists all)", text, cmd.CommandPath())
-}
-
-// nearestFlag returns the flag of cmd whose name is closest to word, if it is
-// close at all.
-func nearestFlag(cmd *cobra.Command, word string) string {
-	word, _, _ = strings.Cut(word, "=")
-	var names []string
-	see := func(f *pflag.Flag) {
-		if !f.Hidden {
-			names = append(names, f.Name)
-		}
-	}
-	cmd.LocalFlags().VisitAll(see)
-	cmd.InheritedFlags().VisitAll(see)
-	return nearest.Word(word, names)
+	return cmdline.Usage("unknown command %q (%s --help lists all)", word, cmd.CommandPath())
 }
 
 // exactly makes a one-line usage error of a wrong number of arguments. words
@@ -134,9 +99,9 @@ func exactly(words ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < len(words):
-			return usage("missing %s: %s %s", words[len(args)], cmd.CommandPath(), strings.Join(words, " "))
+			return cmdline.Usage("missing %s: %s %s", words[len(args)], cmd.CommandPath(), strings.Join(words, " "))
 		case len(args) > len(words):
-			return usage("unexpected argument %q: %s", args[len(words)], strings.TrimSpace(cmd.CommandPath()+" "+strings.Join(words, " ")))
+			return cmdline.Usage("unexpected argument %q: %s", args[len(words)], strings.TrimSpace(cmd.CommandPath()+" "+strings.Join(words, " ")))
 		}
 		return nil
 	}

@@ -5,27 +5,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpirun"
 )
-
-// process is this process as mpirun sees it. Signals go to the job from now
-// on; release ends that.
-func (a *App) process(name string) (p mpirun.Process, release func(), err error) {
-	p, release, err = mpirun.OSProcess(name)
-	if err != nil {
-		return p, nil, err
-	}
-	p.Stdin, p.Stdout, p.Stderr = a.Stdin, a.Stdout, a.Stderr
-	p.Version = version.Build().String()
-	if p.Dirs, err = a.Dirs(); err != nil {
-		release()
-		return p, nil, err
-	}
-	return p, release, nil
-}
 
 func newRun(a *App) *cobra.Command {
 	return &cobra.Command{
@@ -34,13 +18,13 @@ func newRun(a *App) *cobra.Command {
 		Long:               mpirun.Usage("lam run"),
 		DisableFlagParsing: true, // MPI users write -np and -genv A B
 		RunE: func(cmd *cobra.Command, args []string) error {
-			p, release, err := a.process("lam run")
+			p, release, err := a.Process("lam run")
 			if err != nil {
 				return err
 			}
 			defer release()
 			// The first Ctrl-C is the job's to handle: it must not cancel us.
-			return ended(mpirun.Main(context.WithoutCancel(cmd.Context()), p, args))
+			return cmdline.Ended(mpirun.Main(context.WithoutCancel(cmd.Context()), p, args))
 		},
 	}
 }
@@ -73,12 +57,12 @@ func newAttach(a *App) *cobra.Command {
 // attach follows a job to its end. ctx gives values only: signals are the
 // job's.
 func (a *App) attach(ctx context.Context, id job.ID, o mpirun.AttachOptions) error {
-	p, release, err := a.process("lam attach")
+	p, release, err := a.Process("lam attach")
 	if err != nil {
 		return err
 	}
 	defer release()
-	return ended(mpirun.Attach(context.WithoutCancel(ctx), p, id, o))
+	return cmdline.Ended(mpirun.Attach(context.WithoutCancel(ctx), p, id, o))
 }
 
 // awaitClient waits until the mpirun of a job has printed the rest of its output, if the job has ended.
@@ -91,12 +75,4 @@ func (a *App) awaitClient(ctx context.Context, c *control.Client, id job.ID) err
 		is, err := c.Job(ctx, id)
 		return err == nil && is.State.Final()
 	})
-}
-
-// ended ends the command with the exit code of a job, and prints nothing more.
-func ended(code int) error {
-	if code == 0 {
-		return nil
-	}
-	return WithExit(code, nil)
 }

@@ -14,10 +14,11 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
-	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/cmdline/fileflags"
 	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
 )
@@ -52,7 +53,7 @@ func newSbatch(a *App) *cobra.Command {
 				return cmd.Help()
 			}
 			if err != nil {
-				return usage("%v", err)
+				return cmdline.Usage("%v", err)
 			}
 			if err := a.parseScriptFlags(cmd, &o, own, c.Own); err != nil {
 				return err
@@ -64,7 +65,7 @@ func newSbatch(a *App) *cobra.Command {
 				c.Options = append([]string{"--no-kill"}, c.Options...)
 			}
 			s := script.Submission{Command: c, Stdin: a.Stdin, Stdout: a.Stdout, Stderr: a.Stderr, Dir: o.dir}
-			s.Warn = func(text string) { a.note("%s", text) }
+			s.Warn = func(text string) { a.Note("%s", text) }
 			if s.Lam, err = os.Executable(); err != nil {
 				return err
 			}
@@ -114,9 +115,9 @@ func passExit(err error) error {
 	var exit *exec.ExitError
 	switch {
 	case errors.As(err, &exit):
-		return ended(solo.ExitCode(unix.WaitStatus(exit.Sys().(syscall.WaitStatus))))
+		return cmdline.Ended(solo.ExitCode(unix.WaitStatus(exit.Sys().(syscall.WaitStatus))))
 	case errors.Is(err, exec.ErrNotFound):
-		return WithExit(job.ExitConfig, err)
+		return cmdline.WithExit(job.ExitConfig, err)
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/local"
@@ -54,7 +55,7 @@ func newShrink(a *App) *cobra.Command {
 					err = errors.Join(err, fmt.Errorf("%s stays, drained (`lam drain --off %s` takes it back): %w", n, n, lerr))
 					continue
 				}
-				a.note("%s has left the cluster", n)
+				a.Note("%s has left the cluster", n)
 			}
 			return err
 		},
@@ -73,17 +74,17 @@ func (a *App) mayLeave(leaving []job.NodeID, nodes []control.Node) error {
 		return err
 	}
 	if len(here.Hosts) == 0 {
-		return usage("the nodes here are no hosts: `lam boot --local` makes as many as you want")
+		return cmdline.Usage("the nodes here are no hosts: `lam boot --local` makes as many as you want")
 	}
 	for _, l := range leaving {
 		i := slices.IndexFunc(nodes, func(n control.Node) bool { return n.Node == l })
 		switch {
 		case i < 0 || nodes[i].State == "left":
-			return usage("there is no node %q: `lam nodes` lists them", l)
+			return cmdline.Usage("there is no node %q: `lam nodes` lists them", l)
 		case nodes[i].State != "alive":
-			return WithExit(job.ExitNoNodes, fmt.Errorf("%s is %s: nothing can leave it", l, nodes[i].State))
+			return cmdline.WithExit(job.ExitNoNodes, fmt.Errorf("%s is %s: nothing can leave it", l, nodes[i].State))
 		case l == here.Nodes[0].Node:
-			return usage("%s cannot take itself out: ask on another host of the cluster", l)
+			return cmdline.Usage("%s cannot take itself out: ask on another host of the cluster", l)
 		}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
@@ -31,24 +32,24 @@ func newSpares(a *App) *cobra.Command {
 
 // showSpares prints the pool, and what losses would mean.
 func (a *App) showSpares(s control.Spares) error {
-	if a.Format == formatJSON {
-		return a.emitJSON(s)
+	if a.Format == cmdline.FormatJSON {
+		return a.EmitJSON(s)
 	}
 	pool := make([][]string, 0, len(s.Spares))
 	for _, n := range s.Spares {
 		pool = append(pool, []string{string(n.Node), n.Role, strconv.Itoa(n.Slots), foldNodes(n.Takes)})
 	}
-	if err := a.emitTable([]string{"SPARE", "ROLE", "SLOTS", "TAKES RANKS OF"}, pool); err != nil {
+	if err := a.EmitTable([]string{"SPARE", "ROLE", "SLOTS", "TAKES RANKS OF"}, pool); err != nil {
 		return err
 	}
-	if err := a.say(""); err != nil {
+	if err := a.Say(""); err != nil {
 		return err
 	}
 	losses := make([][]string, 0, len(s.Losses))
 	for _, l := range s.Losses {
 		losses = append(losses, []string{string(l.Node), l.Job.String(), l.Name, ranksText(l.Ranks), fateText(l)})
 	}
-	return a.emitTable([]string{"LOST NODE", "JOB", "NAME", "RANKS", "THE JOB"}, losses)
+	return a.EmitTable([]string{"LOST NODE", "JOB", "NAME", "RANKS", "THE JOB"}, losses)
 }
 
 // fateText says what the loss of a node would mean for a job.

@@ -19,6 +19,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/hosts"
 )
@@ -48,7 +49,7 @@ func newSrun(a *App) *cobra.Command {
 	own := pflag.NewFlagSet("lam srun", pflag.ContinueOnError)
 	o.common(own)
 	own.IntVar(&o.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
-	own.StringVar(&o.ports, "lam-ports", sharedPorts, "on several nodes, each program takes four free TCP and UDP ports from `FIRST-LAST`")
+	own.StringVar(&o.ports, "lam-ports", cmdline.SharedPorts, "on several nodes, each program takes four free TCP and UDP ports from `FIRST-LAST`")
 	o.promotion.addTo(own)
 	o.fabric.addTo(own)
 	o.mpiLibrary.addTo(own)
@@ -66,7 +67,7 @@ func newSrun(a *App) *cobra.Command {
 				err = own.Parse(c.Own)
 			}
 			if err != nil {
-				return usage("%v", err)
+				return cmdline.Usage("%v", err)
 			}
 			if err := a.presets(own); err != nil {
 				return err
@@ -83,7 +84,7 @@ func newSrun(a *App) *cobra.Command {
 }
 
 func (a *App) allocation() *slurm.Allocation {
-	return &slurm.Allocation{Env: a.Env, Note: a.note, Process: a.process}
+	return &slurm.Allocation{Env: a.Env, Note: a.Note, Process: a.Process}
 }
 
 // throughStep runs a program by a step, whose command line gets the name of the socket where
@@ -139,14 +140,14 @@ func (a *App) outcome(ctx context.Context, o *batchOptions, offer *rerun.Offer, 
 	if !saved && (missing > 0 || len(results) == 0) { // killed, as for lack of memory, or never begun
 		var rerr error
 		if saved, rerr = a.rescue(ctx, o); rerr != nil {
-			a.note("%v", rerr)
+			a.Note("%v", rerr)
 		}
 	}
 	if saved {
 		awaitEnd(script)
-		return WithExit(job.ExitCheckpoint, nil)
+		return cmdline.WithExit(job.ExitCheckpoint, nil)
 	}
-	return ended(code)
+	return cmdline.Ended(code)
 }
 
 // rescue has the job run again when one of its programs is stored and does not run.

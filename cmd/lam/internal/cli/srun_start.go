@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/step"
 	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
+	"github.com/lampause/lampause/internal/cmdline"
 )
 
 // srunCall is one call of lam srun. Its program is carried in a step of Slurm, which has its own processes and
@@ -39,7 +40,7 @@ func (a *App) srun(ctx context.Context, o *batchOptions, c rerun.Command, args [
 	case inside && inSlurm && !launcher:
 		return script.Execute(slices.Concat([]string{lam, step.Command}, c.Words(nil), []string{"--"}, c.Program))
 	case !inside && !several && hasSpares && !system.Continues(a.Env.Get):
-		return usage("--lam-spares: the program runs on one node; ask for more with sbatch --nodes")
+		return cmdline.Usage("--lam-spares: the program runs on one node; ask for more with sbatch --nodes")
 	case inside || !inSlurm:
 		return s.withoutStep(ctx, inside)
 	}
@@ -57,13 +58,13 @@ func (a *App) srun(ctx context.Context, o *batchOptions, c rerun.Command, args [
 
 func (s srunCall) withoutStep(ctx context.Context, protected bool) error {
 	if err := slurm.CheckWithoutStandIn(s.command); err != nil {
-		return usage("%v", err)
+		return cmdline.Usage("%v", err)
 	}
 	if protected {
 		return script.Execute(s.command.Program)
 	}
 	if _, err := exec.LookPath("srun"); err == nil {
-		return usage("this is no job of Slurm: submit a script with sbatch, or say \"lam batch\" to run the program here")
+		return cmdline.Usage("this is no job of Slurm: submit a script with sbatch, or say \"lam batch\" to run the program here")
 	}
 	return s.batch(ctx, s.options, s.command.Program)
 }
@@ -84,14 +85,14 @@ func (s srunCall) isOldJob(ctx context.Context) (bool, error) {
 func (s srunCall) asTask(ctx context.Context, old bool) error {
 	program := s.command.Program
 	if slices.Contains(program, ":") {
-		return usage(`Slurm takes ":" for a heterogeneous step, which is not supported: put the command into a script, or use --multi-prog`)
+		return cmdline.Usage(`Slurm takes ":" for a heterogeneous step, which is not supported: put the command into a script, or use --multi-prog`)
 	}
 	srun, err := s.allocation().Step(s.command)
 	if old {
 		srun, program, err = s.allocation().OldStep(ctx, s.command)
 	}
 	if err != nil {
-		return usage("%v", err)
+		return cmdline.Usage("%v", err)
 	}
 	return s.throughStep(ctx, s.options, func(offer string) []string {
 		return slices.Concat(srun, []string{s.lam, "batch", "--lam-stdio", offer}, s.scriptSettings(), s.command.Own, []string{"--"}, program)
@@ -106,7 +107,7 @@ func (s srunCall) byStandIn(ctx context.Context) error {
 	}
 	tasks, err := s.allocation().Tasks(ctx, s.command, o.spares, o.mpirunFlags(), o.stdio != "")
 	if err != nil {
-		return usage("%v", err)
+		return cmdline.Usage("%v", err)
 	}
 	if tasks.Cluster != nil {
 		if err := s.configure(tasks.Cluster, o); err != nil {
@@ -129,7 +130,7 @@ func (s srunCall) byMpirun(ctx context.Context) error {
 	o := s.options
 	cluster, err := s.allocation().Cluster(ctx, s.command, o.spares, o.mpirunFlags())
 	if err != nil {
-		return usage("%v", err)
+		return cmdline.Usage("%v", err)
 	}
 	if err := s.configure(cluster, o); err != nil {
 		return err
@@ -139,7 +140,7 @@ func (s srunCall) byMpirun(ctx context.Context) error {
 	}
 	srun, err := cluster.Step(ctx, s.command, o.quiet)
 	if err != nil {
-		return usage("%v", err)
+		return cmdline.Usage("%v", err)
 	}
 	return s.again(ctx, srun)
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/host/version"
 )
 
@@ -15,8 +16,8 @@ func newVersion(a *App) *cobra.Command {
 		Args:  exactly(),
 		RunE: func(*cobra.Command, []string) error {
 			v := version.Build()
-			if a.Format == formatJSON {
-				return a.emitJSON(v)
+			if a.Format == cmdline.FormatJSON {
+				return a.EmitJSON(v)
 			}
 			_, err := fmt.Fprintln(a.Stdout, v)
 			return err
@@ -41,7 +42,7 @@ func newCompletion(a *App) *cobra.Command {
 			case "fish":
 				return root.GenFishCompletion(a.Stdout, true)
 			}
-			return usage("no completion for %q: bash, zsh or fish", args[0])
+			return cmdline.Usage("no completion for %q: bash, zsh or fish", args[0])
 		},
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 )
@@ -22,7 +23,7 @@ func showBatchJobs(a *App, jobs []*batchjobs.Job) error {
 	rows := make([][]string, 0, len(jobs))
 	for _, j := range jobs {
 		id, protected, age, size, notes := j.ID, "", "", "", j.Notes
-		if count[id] > 1 || a.Format == formatWide {
+		if count[id] > 1 || a.Format == cmdline.FormatWide {
 			id = j.Job
 		}
 		if c := j.Checkpoint; c != nil {
@@ -38,21 +39,21 @@ func showBatchJobs(a *App, jobs []*batchjobs.Job) error {
 		note, _, _ := strings.Cut(strings.Replace(strings.Join(notes, "; "), ":\n ", ":", 1), "\n") // with the first item of a list
 		rows = append(rows, []string{
 			id, j.Name, string(j.State), protected, age, size, strconv.Itoa(j.Runs), spanText(j.Computed), spanText(j.Cost),
-			job.SizeText(j.Bytes), exitText(j.ExitCode), note,
+			job.SizeText(j.Bytes), cmdline.ExitText(j.ExitCode), note,
 		})
 	}
-	return a.emit(jobs, header, rows)
+	return a.Emit(jobs, header, rows)
 }
 
 // describeBatchJob prints all that is known of a batch job.
 func describeBatchJob(a *App, j *batchjobs.Job) error {
-	if a.Format == formatJSON {
-		return a.emitJSON(j)
+	if a.Format == cmdline.FormatJSON {
+		return a.EmitJSON(j)
 	}
-	err := a.say("Batch job %s", usertext.Printable(fmt.Sprintf("%s: %s (%s)", j.ID, j.Name, j.Job)))
+	err := a.Say("Batch job %s", usertext.Printable(fmt.Sprintf("%s: %s (%s)", j.ID, j.Name, j.Job)))
 	for _, fact := range batchFacts(j) {
 		for text := range strings.Lines(fact[1]) {
-			err = cmp.Or(err, a.say("  %-10s  %s", fact[0], usertext.Printable(strings.TrimSuffix(text, "\n"))))
+			err = cmp.Or(err, a.Say("  %-10s  %s", fact[0], usertext.Printable(strings.TrimSuffix(text, "\n"))))
 			fact[0] = ""
 		}
 	}
@@ -62,13 +63,13 @@ func describeBatchJob(a *App, j *batchjobs.Job) error {
 		if r.Idle {
 			note = "did nothing"
 		}
-		rows = append(rows, []string{r.Began.Local().Format(time.DateTime), r.Node, epochText(r.From), spanText(r.Took), spanText(r.Cost), note})
+		rows = append(rows, []string{r.Began.Local().Format(time.DateTime), r.Node, cmdline.EpochText(r.From), spanText(r.Took), spanText(r.Cost), note})
 	}
 	if len(rows) > 0 {
-		err = cmp.Or(err, a.say("\nRuns"), a.emitTable([]string{"BEGAN", "NODE", "FROM", "TOOK", "COST", "NOTE"}, rows))
+		err = cmp.Or(err, a.Say("\nRuns"), a.EmitTable([]string{"BEGAN", "NODE", "FROM", "TOOK", "COST", "NOTE"}, rows))
 	}
 	if len(j.SetAside) > 0 {
-		err = cmp.Or(err, a.say("\n%s", asideTitle), a.emitTable(asideHeader(), asideRows(j.SetAside)))
+		err = cmp.Or(err, a.Say("\n%s", cmdline.AsideTitle), a.EmitTable(cmdline.AsideHeader(), cmdline.AsideRows(j.SetAside)))
 	}
 	return err
 }
@@ -80,7 +81,7 @@ func batchFacts(j *batchjobs.Job) [][2]string {
 		state += ", in Slurm " + j.SlurmState
 	}
 	if j.ExitCode != nil {
-		state += ", exit code " + exitText(j.ExitCode)
+		state += ", exit code " + cmdline.ExitText(j.ExitCode)
 	}
 	if c := j.Checkpoint; c != nil {
 		checkpoint = fmt.Sprintf("number %d, %s ago, %s", c.Epoch, spanText(c.Age), job.SizeText(c.Bytes))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/usertext"
 )
@@ -55,7 +56,7 @@ docs/events.md describes them.`,
 // showEvent prints one line.
 func (a *App) showEvent(e control.Event) error {
 	text := usertext.Printable(a.eventText(e))
-	if a.Format == formatJSON {
+	if a.Format == cmdline.FormatJSON {
 		line, err := eventJSON(e)
 		if err != nil {
 			return err
@@ -128,7 +129,7 @@ func (a *App) eventText(e control.Event) string {
 		fmt.Fprintf(&b, " node=%s", e.Node)
 	}
 	for _, key := range slices.Sorted(maps.Keys(e.Data)) {
-		if partMS(key) && a.Format != formatWide {
+		if partMS(key) && a.Format != cmdline.FormatWide {
 			continue
 		}
 		fmt.Fprintf(&b, " %s=%s", key, valueText(e.Data[key]))

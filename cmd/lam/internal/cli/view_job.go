@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
@@ -63,17 +64,17 @@ func newJob(a *App) *cobra.Command {
 			return a.withJob(args[0], func(c *control.Client, id job.ID) error {
 				d, err := c.Job(cmd.Context(), id)
 				if apierror.CodeOf(err) == apierror.NoSuch && slices.ContainsFunc(a.storedJobs(cmd.Context(), c), func(j control.Job) bool { return j.Job == id }) {
-					return usage("job %[1]v was stopped before this cluster was booted; `lam restart %[1]v` resumes it", id)
+					return cmdline.Usage("job %[1]v was stopped before this cluster was booted; `lam restart %[1]v` resumes it", id)
 				}
 				if err != nil {
 					return orNoBatchJob(args[0], err)
 				}
 				items, err := setAsideBy(&d.Spec)
 				if err != nil && !errors.Is(err, fs.ErrPermission) { // the job may be another user's
-					a.note("cannot list what was set aside: %v", err)
+					a.Note("cannot list what was set aside: %v", err)
 				}
-				if a.Format == formatJSON {
-					return a.emitJSON(struct {
+				if a.Format == cmdline.FormatJSON {
+					return a.EmitJSON(struct {
 						control.JobDetail
 						SetAside []aside.Item `json:"set_aside,omitempty"`
 					}{d, items})
@@ -105,7 +106,7 @@ func (a *App) describeJob(d control.JobDetail, items ...aside.Item) error {
 		{"Epochs", []string{"EPOCH", "TIME", "SIZE", "NEW", "STALL", "COPIES", "REPLICAS"}, epochRows(d.Epochs)},
 		{"Recoveries (ms)", slices.Concat([]string{"INC", "EPOCH", "LOST", "SPARES"}, upper(billParts()), []string{"CAUSE"}), billRows(d.Bills)},
 		{"Not put back by recoveries", []string{"WHAT"}, noteRows(d.Notes, d.Callbacks)},
-		{asideTitle, asideHeader(), asideRows(items)},
+		{cmdline.AsideTitle, cmdline.AsideHeader(), cmdline.AsideRows(items)},
 		{"Callbacks that failed", []string{"WHICH"}, noteRows(d.Callbacks, nil)},
 		{"Ranks that failed", []string{"RANK", "STATUS"}, exitRows(d.Exits)},
 	} {
@@ -115,7 +116,7 @@ func (a *App) describeJob(d control.JobDetail, items ...aside.Item) error {
 		if _, err := fmt.Fprintf(a.Stdout, "\n%s\n", t.title); err != nil {
 			return fmt.Errorf("print: %w", err)
 		}
-		if err := a.emitTable(t.header, t.rows); err != nil {
+		if err := a.EmitTable(t.header, t.rows); err != nil {
 			return err
 		}
 	}
@@ -241,7 +242,7 @@ func epochRows(epochs []control.EpochInfo) [][]string {
 		}
 		slices.Sort(holders)
 		rows = append(rows, []string{
-			epochText(e.Epoch), e.Time.Local().Format(time.TimeOnly), job.SizeText(e.Bytes), job.SizeText(e.NewBytes),
+			cmdline.EpochText(e.Epoch), e.Time.Local().Format(time.TimeOnly), job.SizeText(e.Bytes), job.SizeText(e.NewBytes),
 			fmt.Sprintf("%.1fms", e.StallMS), job.SizeText(e.Copies), strings.Join(holders, " "),
 		})
 	}
@@ -265,7 +266,7 @@ func upper(words []string) []string {
 func billRows(bills []control.Bill) [][]string {
 	var rows [][]string
 	for _, b := range bills {
-		row := []string{strconv.FormatUint(uint64(b.Incarnation), 10), epochText(b.Epoch), foldNodes(b.Lost), foldNodes(b.Spares)}
+		row := []string{strconv.FormatUint(uint64(b.Incarnation), 10), cmdline.EpochText(b.Epoch), foldNodes(b.Lost), foldNodes(b.Spares)}
 		for _, part := range billParts() {
 			cell := ""
 			if ms, ok := b.MS[part]; ok {

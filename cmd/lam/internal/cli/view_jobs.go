@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
@@ -70,7 +71,7 @@ func newJobs(a *App) *cobra.Command {
 	}
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, watchHelp)
 	cmd.Flags().BoolVar(&onlyBatch, "batch", false, "list only batch jobs")
-	cmd.Flags().StringVar(&dir, "lam-dir", "", lamDirHelp)
+	cmd.Flags().StringVar(&dir, "lam-dir", "", cmdline.LamDirHelp)
 	return cmd
 }
 
@@ -88,10 +89,10 @@ func showAllJobs(ctx context.Context, a *App, c *control.Client, batch func() []
 		jobs = append(jobs, a.storedJobs(ctx, c)...)
 		slices.SortFunc(jobs, func(x, y control.Job) int { return cmp.Compare(x.Job, y.Job) })
 	}
-	if err := a.showJobs(jobs); err != nil || a.Format == formatJSON || len(batch()) == 0 {
+	if err := a.showJobs(jobs); err != nil || a.Format == cmdline.FormatJSON || len(batch()) == 0 {
 		return err
 	}
-	return cmp.Or(a.say(""), showBatchJobs(a, batch()))
+	return cmp.Or(a.Say(""), showBatchJobs(a, batch()))
 }
 
 // storedJobs returns the jobs of earlier clusters. A failure is only noted, as the others can still be shown.
@@ -100,7 +101,7 @@ func (a *App) storedJobs(ctx context.Context, c *control.Client) []control.Job {
 	defer cancel()
 	jobs, err := c.StoredJobs(limited)
 	if err != nil && ctx.Err() == nil && apierror.CodeOf(err) != apierror.NoSuch {
-		a.note("cannot list the jobs of earlier clusters: %v", err)
+		a.Note("cannot list the jobs of earlier clusters: %v", err)
 	}
 	return jobs
 }
@@ -111,7 +112,7 @@ func (a *App) showJobs(jobs []control.Job) error {
 		jobs = []control.Job{}
 	}
 	header := []string{"JOB", "NAME", "STATE", "RANKS", "NODES", "EPOCH", "PROTECTED", "RECOV", "EXIT", "NODELIST"}
-	if a.Format == formatWide {
+	if a.Format == cmdline.FormatWide {
 		header = append(header, "PLACEMENT")
 	}
 	exposed := slices.ContainsFunc(jobs, func(j control.Job) bool { return j.Exposed != "" || j.Blocked != "" || j.FilesAtRisk != "" })
@@ -122,9 +123,9 @@ func (a *App) showJobs(jobs []control.Job) error {
 	for _, j := range jobs {
 		row := []string{
 			j.Job.String(), j.Name, stateText(j), strconv.Itoa(j.Ranks), strconv.Itoa(len(j.Nodes)),
-			epochText(j.Epoch), j.Protected, strconv.Itoa(j.Recoveries - j.Restarts - j.Moves), exitText(j.ExitCode), foldNodes(j.Nodes),
+			cmdline.EpochText(j.Epoch), j.Protected, strconv.Itoa(j.Recoveries - j.Restarts - j.Moves), cmdline.ExitText(j.ExitCode), foldNodes(j.Nodes),
 		}
-		if a.Format == formatWide {
+		if a.Format == cmdline.FormatWide {
 			row = append(row, placementText(j.Placement))
 		}
 		if exposed {
@@ -132,7 +133,7 @@ func (a *App) showJobs(jobs []control.Job) error {
 		}
 		rows = append(rows, row)
 	}
-	return a.emit(jobs, header, rows)
+	return a.Emit(jobs, header, rows)
 }
 
 // stateText calls a job STOPPED that was ended with a usable checkpoint. For programs it is FAILED.
@@ -150,20 +151,6 @@ func placementText(pods []job.PodPlacement) string {
 		parts = append(parts, string(p.Node)+":"+ranksText(p.Ranks))
 	}
 	return strings.Join(parts, ";")
-}
-
-func epochText(e job.Epoch) string {
-	if e == 0 {
-		return ""
-	}
-	return strconv.FormatUint(uint64(e), 10)
-}
-
-func exitText(code *int) string {
-	if code == nil {
-		return ""
-	}
-	return strconv.Itoa(*code)
 }
 
 // numbered matches a node name that ends in a number.
@@ -204,7 +191,7 @@ func foldNodes(nodes []job.NodeID) string {
 func jobArg(text string) (job.ID, error) {
 	id, err := job.ParseID(text)
 	if err != nil {
-		return 0, usage("%v (lam jobs lists them)", err)
+		return 0, cmdline.Usage("%v (lam jobs lists them)", err)
 	}
 	return id, nil
 }

@@ -13,18 +13,19 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/job"
 )
 
 // showStored lists the programs of batch jobs that are stored in dir.
 func (a *App) showStored(dir string) error {
-	items, err := aside.Find(resolved(".")) // also of programs that have left no record
+	items, err := aside.Find(cmdline.ResolvePath(".")) // also of programs that have left no record
 	if err != nil {
-		a.note("cannot list what was set aside: %v", err)
+		a.Note("cannot list what was set aside: %v", err)
 	}
 	if _, err := os.Stat(dir); err != nil && len(items) == 0 {
-		return usage("missing JOB, and no batch job has stored anything in %s (--lam-dir); lam jobs lists those of all directories", dir)
+		return cmdline.Usage("missing JOB, and no batch job has stored anything in %s (--lam-dir); lam jobs lists those of all directories", dir)
 	}
 	list, err := ledger.List(mask.Jobs(dir))
 	if err != nil {
@@ -42,15 +43,15 @@ func (a *App) showStored(dir string) error {
 			state += " " + statusText(unix.WaitStatus(*s.Status))
 		}
 		rows = append(rows, []string{
-			s.Job, state, strconv.Itoa(s.Runs), s.Node, s.Ran.Round(time.Second).String(), epochText(s.Epoch),
+			s.Job, state, strconv.Itoa(s.Runs), s.Node, s.Ran.Round(time.Second).String(), cmdline.EpochText(s.Epoch),
 			job.SizeText(s.Bytes), s.Dir, strings.Join(s.Program.Argv, " "),
 		})
 	}
-	err = a.emit(list, []string{"JOB", "STATE", "RUNS", "NODE", "RAN", "EPOCH", "ON-DISK", "DIR", "COMMAND"}, rows)
-	if err != nil || len(items) == 0 || a.Format == formatJSON {
+	err = a.Emit(list, []string{"JOB", "STATE", "RUNS", "NODE", "RAN", "EPOCH", "ON-DISK", "DIR", "COMMAND"}, rows)
+	if err != nil || len(items) == 0 || a.Format == cmdline.FormatJSON {
 		return err
 	}
-	return errors.Join(a.say("\n%s", asideTitle), a.emitTable(asideHeader(), asideRows(items)))
+	return errors.Join(a.Say("\n%s", cmdline.AsideTitle), a.EmitTable(cmdline.AsideHeader(), cmdline.AsideRows(items)))
 }
 
 // statusText is how a program ended, as a shell reports it.

@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lampause/lampause/internal/check/controltest"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
@@ -130,10 +131,11 @@ func lam(t *testing.T, runtime string, args ...string) (code int, stdout, stderr
 	t.Helper()
 	var out, err bytes.Buffer
 	env := map[string]string{"LAM_RUNTIME_DIR": runtime, "LAM_STATE_DIR": runtime}
-	a := &App{
-		Stdin: strings.NewReader(""), Stdout: &out, Stderr: &err, Format: formatTable,
-		Env: paths.Env{Get: func(k string) string { return env[k] }, UID: os.Getuid(), Temp: os.TempDir()},
-	}
+	a := &App{cmdline.Invocation{
+		Stdin:    strings.NewReader(""),
+		Output:   cmdline.Output{Stdout: &out, Stderr: &err, Format: cmdline.FormatTable},
+		Settings: cmdline.Settings{Env: paths.Env{Get: func(k string) string { return env[k] }, UID: os.Getuid(), Temp: os.TempDir()}},
+	}}
 	code = a.Run(t.Context(), args)
 	return code, out.String(), err.String()
 }

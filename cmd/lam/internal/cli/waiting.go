@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lampause/lampause/cmd/lam/internal/cli/progress"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/wait"
@@ -19,14 +18,6 @@ type awaited struct {
 	stores bool         // the checkpoint also goes to a shared directory
 }
 
-// status returns the line for progress, nil if none is wanted.
-func (a *App) status() *progress.Line {
-	if a.Format == formatJSON {
-		return nil
-	}
-	return a.line
-}
-
 // showProgress shows the progress of w until stop is called.
 func (a *App) showProgress(ctx context.Context, w awaited) (stop func()) {
 	d, err := a.Dirs()
@@ -38,7 +29,7 @@ func (a *App) showProgress(ctx context.Context, w awaited) (stop func()) {
 	if w.job == 0 {
 		title = "drain " + foldNodes(w.nodes)
 	}
-	return a.status().Show(ctx, title, func(ctx context.Context) ([]meter.Reading, bool) {
+	return a.ProgressLine().Show(ctx, title, func(ctx context.Context) ([]meter.Reading, bool) {
 		p, err := c.Progress(ctx, w.job, w.nodes)
 		return w.stages(p), err == nil
 	})
@@ -72,7 +63,7 @@ func (a *App) watchRestart(ctx context.Context, id job.ID) {
 		return
 	}
 	defer a.showProgress(ctx, awaited{job: id})()
-	for a.status().Visible() {
+	for a.ProgressLine().Visible() {
 		if p, err := c.Progress(ctx, id, nil); err != nil || !p.Recovering || !wait.Sleep(ctx, 100*time.Millisecond) {
 			return
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/web"
 )
 
@@ -29,7 +30,7 @@ func newWeb(a *App) *cobra.Command {
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if port < 0 || port > 65535 {
-				return usage("--port %d: not a port", port)
+				return cmdline.Usage("--port %d: not a port", port)
 			}
 			c, err := a.Client()
 			if err != nil {
@@ -45,7 +46,7 @@ func newWeb(a *App) *cobra.Command {
 				return fmt.Errorf("print: %w", err)
 			}
 			if way := wayHere(a.Env.Get("SSH_CONNECTION"), ln); way != "" {
-				a.note("from your own machine: %s, then open this address there", way)
+				a.Note("from your own machine: %s, then open this address there", way)
 			}
 			return page.Serve(cmd.Context(), ln)
 		},
@@ -74,7 +75,7 @@ func wayHere(connection string, ln net.Listener) string {
 func (d *demo) show(ctx context.Context) (stop func()) {
 	ln, err := web.Listen(ctx, 0)
 	if err != nil {
-		d.app.note("%v", err)
+		d.app.Note("%v", err)
 		return func() {}
 	}
 	page := web.New(d.cluster.Client())
@@ -85,7 +86,7 @@ func (d *demo) show(ctx context.Context) (stop func()) {
 	return func() {
 		cancel()
 		if err := <-done; err != nil {
-			d.app.note("%v", err)
+			d.app.Note("%v", err)
 		}
 	}
 }

@@ -8,10 +8,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/cmdline/fileflags"
 	"github.com/lampause/lampause/process/wishes"
 )
 
@@ -36,11 +37,11 @@ func newCheckpoint() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case pid <= 1 || out == "":
-				return usage("--pid and --out are needed")
+				return cmdline.Usage("--pid and --out are needed")
 			case patience < 0:
-				return usage("--patience %v: negative", patience)
+				return cmdline.Usage("--patience %v: negative", patience)
 			case kill && stop || kill && goOn || stop && goOn:
-				return usage("--kill, --stop and --continue exclude each other")
+				return cmdline.Usage("--kill, --stop and --continue exclude each other")
 			}
 			if err := setCompression(&o, compress); err != nil {
 				return err
@@ -57,10 +58,10 @@ func newCheckpoint() *cobra.Command {
 					own[i], err = filepath.Abs(own[i])
 				}
 				if err != nil {
-					return usage("--own: %v", err)
+					return cmdline.Usage("--own: %v", err)
 				}
 				if at, err := filepath.Abs(out); err != nil || strings.HasPrefix(at+"/", own[i]+"/") {
-					return usage("--own %s: the images are in it", own[i])
+					return cmdline.Usage("--own %s: the images are in it", own[i])
 				}
 			}
 			ctx, hide := status(cmd).ShowOwn(cmd.Context(), "checkpoint")
@@ -101,7 +102,7 @@ func setCompression(o *image.Options, compress string) error {
 	case "zstd":
 		o.Compression = image.CompressZstd
 	default:
-		return usage("--compress %q: not one of none, s2, zstd", compress)
+		return cmdline.Usage("--compress %q: not one of none, s2, zstd", compress)
 	}
 	return nil
 }
@@ -118,7 +119,7 @@ would release are listed, too.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if pid <= 1 {
-				return usage("--pid is needed")
+				return cmdline.Usage("--pid is needed")
 			}
 			nums, err := solo.ParseOutsiders(extra)
 			if err != nil {

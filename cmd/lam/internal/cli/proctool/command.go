@@ -1,19 +1,16 @@
 package proctool
 
 import (
-	"encoding/json"
 	"fmt"
-	"io"
 	"os"
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/cmd/lam/internal/cli/progress"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
-	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/cmdline/progress"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/trial"
-	"github.com/lampause/lampause/job"
 )
 
 const procLong = `Checkpoint, roll back and restart any program with its descendants, without a cluster or
@@ -75,15 +72,11 @@ func newTrial() *cobra.Command {
 	}
 }
 
-func usage(format string, args ...any) error {
-	return &apierror.Exit{Code: job.ExitUsage, Err: fmt.Errorf(format, args...)}
-}
-
 // oneArg wants exactly one argument, called word.
 func oneArg(word string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
-			return usage("%s: want %s and nothing else", cmd.CommandPath(), word)
+			return cmdline.Usage("%s: want %s and nothing else", cmd.CommandPath(), word)
 		}
 		return nil
 	}
@@ -92,7 +85,7 @@ func oneArg(word string) cobra.PositionalArgs {
 // noArgs wants none.
 func noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return usage("unexpected argument %q: %s", args[0], cmd.CommandPath())
+		return cmdline.Usage("unexpected argument %q: %s", args[0], cmd.CommandPath())
 	}
 	return nil
 }
@@ -114,18 +107,7 @@ func report(cmd *cobra.Command, v any, lines ...string) error {
 		}
 		return nil
 	}
-	return PrintJSON(w, v)
-}
-
-// PrintJSON prints v as all commands do for -o json.
-func PrintJSON(w io.Writer, v any) error {
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	e.SetEscapeHTML(false)
-	if err := e.Encode(v); err != nil {
-		return fmt.Errorf("print: %w", err)
-	}
-	return nil
+	return cmdline.PrintJSON(w, v)
 }
 
 // status returns the line for progress, nil if none is wanted.

@@ -14,9 +14,10 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/cmdline/fileflags"
 	"github.com/lampause/lampause/internal/meter"
 )
 
@@ -52,7 +53,7 @@ rollback is refused until the next checkpoint.`,
 				if !wantsJSON(cmd) {
 					return warn(cmd, r.Notes)
 				}
-				return PrintJSON(cmd.ErrOrStderr(), r)
+				return cmdline.PrintJSON(cmd.ErrOrStderr(), r)
 			})
 			if o.Built(); !reported {
 				err = fileflags.Explain(err, "To start afresh instead, use lam proc run.")
@@ -101,7 +102,7 @@ func (o *restartOptions) showProgress(ctx context.Context, cmd *cobra.Command) c
 
 // reportTo prints the report for the command that runs us and closes its pipe.
 func reportTo(f *os.File, r *Restart) error {
-	return errors.Join(PrintJSON(f, r), f.Close())
+	return errors.Join(cmdline.PrintJSON(f, r), f.Close())
 }
 
 // tell hands an error to the command that runs us, instead of a report.
@@ -131,7 +132,7 @@ func detached(cmd *cobra.Command, arg string, o *restartOptions) error {
 	}
 	for _, e := range o.Extra {
 		if strings.Contains(e, "=&") {
-			return errors.Join(usage("--extra-file %s: a detached restart has no descriptors of its caller; name a path", e), w.Close())
+			return errors.Join(cmdline.Usage("--extra-file %s: a detached restart has no descriptors of its caller; name a path", e), w.Close())
 		}
 		args = append(args, "--extra-file", e)
 	}

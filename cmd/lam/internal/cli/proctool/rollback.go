@@ -8,8 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/cmdline/fileflags"
 	"github.com/lampause/lampause/job"
 )
 
@@ -28,7 +29,7 @@ func newRollback() *cobra.Command {
 		Args:  oneArg("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if pid <= 1 {
-				return usage("--pid is needed")
+				return cmdline.Usage("--pid is needed")
 			}
 			if err := filesWord(files.Files); err != nil {
 				return err
@@ -66,7 +67,7 @@ func filesWord(word string) error {
 	if slices.Contains(job.FilePolicies(), word) {
 		return nil
 	}
-	return usage("--files %q: not one of %s", word, strings.Join(job.FilePolicies(), ", "))
+	return cmdline.Usage("--files %q: not one of %s", word, strings.Join(job.FilePolicies(), ", "))
 }
 
 // warn prints notes for people.

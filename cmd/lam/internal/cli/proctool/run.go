@@ -5,8 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/cmd/lam/internal/cli/fileflags"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/cmdline/fileflags"
 	"github.com/lampause/lampause/internal/startfiles"
 	"github.com/lampause/lampause/journal"
 )
@@ -28,7 +29,7 @@ func newRun() *cobra.Command {
 		Long:  runLong,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return usage("missing CMD: %s CMD [ARG]...", cmd.CommandPath())
+				return cmdline.Usage("missing CMD: %s CMD [ARG]...", cmd.CommandPath())
 			}
 			return nil
 		},
