@@ -108,18 +108,18 @@ func layers() []struct {
 		{"internal/startfiles", []string{"job", "image", "internal/filever", "internal/mpilib", "internal/state/helper", "internal/syspath"}, "the files that a command line names"},
 		{"internal/config", []string{"internal/usertext/nearest", "internal/usertext"}, "a leaf"},
 		{"internal/writelog", nil, "a leaf"},
-		{"cmd/lam/internal/batch", []string{"internal/scratchdir", "internal/filever", "internal/finddir", "internal/writelog", "job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/state/helper", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs", "cmd/lam/internal/step/options", "cmd/lam/internal/step/site"}, "what checkpoints and restarts programs is given to it"},
+		{"cmd/lam/internal/carry", []string{"internal/scratchdir", "internal/filever", "internal/finddir", "internal/writelog", "job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/state/helper", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs", "cmd/lam/internal/step/options", "cmd/lam/internal/step/site"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
 			"internal/scratchdir", "internal/state/bulk", "internal/proc", "internal/unmapped", "internal/mask",
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/netcall", "internal/remote", "internal/pid1", "internal/host/statefile", "internal/state/fdkind", "internal/stream",
 		}, "what a cluster and a single program do alike"},
 		{"cmd/lam/internal/slurm", []string{
-			"internal/aside", "internal/kernel/filesys", "cmd/lam/internal/batch", "job", "image", "journal", "mpirun", "lamd/hosts", "lamd/local", "internal/apierror", "internal/control",
+			"internal/aside", "internal/kernel/filesys", "cmd/lam/internal/carry", "job", "image", "journal", "mpirun", "lamd/hosts", "lamd/local", "internal/apierror", "internal/control",
 			"internal/engine/undo", "internal/mask", "internal/host/version", "internal/hostfile", "internal/mpilib", "internal/paths", "cmd/lam/internal/step", "internal/rankenv",
 		}, "steps and clusters in an allocation; knows no flags"},
 		{"cmd/lam/internal/solo", []string{
 			"internal/cpus", "internal/engine", "internal/mask", "internal/scratchdir", "internal/state/scratch",
-			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "cmd/lam/internal/batch", "internal/kernel",
+			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "cmd/lam/internal/carry", "internal/kernel",
 			"internal/pid1", "internal/proc", "internal/rankenv", "internal/readers", "internal/host/statefile", "internal/stream", "internal/syspath",
 		}, "one program without a cluster; knows no command line and no daemon"},
 		{"internal/check/browsertest", nil, "a browser for tests"},
@@ -202,9 +202,13 @@ func forbidden(from, to string) string {
 
 // outOfLayer is forbidden for the table of layers.
 func outOfLayer(from, to string) string {
-	if a, b := batchRoom(from), batchRoom(to); a >= 0 && b > a {
-		return "a part of batch imports only those before it in batchRoom"
+	if a, b := carryPosition(from), carryPosition(to); a >= 0 && b >= 0 {
+		if b > a {
+			return "a package of carryParts imports only those before it"
+		}
+		return ""
 	}
+	from, to = foldCarryPart(from), foldCarryPart(to)
 	if to == "internal/wait" && !underAny(from, []string{"job", "internal/kernel"}) {
 		return "" // an extension of the standard library
 	}
@@ -258,6 +262,9 @@ func TestForbidden(t *testing.T) {
 		{"cmd/lamd", "cmd/lam/internal/cli", true},
 		{"cmd/lam", "cmd/lam/internal/cli", false},
 		{"cmd/lam/internal/solo", "cmd/lam/internal/cli/proctool", true},
+		{"cmd/lam/internal/ledger", "cmd/lam/internal/system", false},
+		{"cmd/lam/internal/ledger", "cmd/lam/internal/carry", true},
+		{"cmd/lam/internal/ledger", "pause", true},
 		{"lamd/images", "lamd", true},
 		{"lamd", "lamd/images", false},
 		{"lamd/images", "lamd/nodeapi", false},
@@ -349,8 +356,20 @@ func TestUnsafeStaysInKernel(t *testing.T) {
 	}
 }
 
-// batchRoom returns the position of a package among the parts of batch, or -1.
-func batchRoom(pkg string) int {
-	rooms := []string{"/host", "/system", "/machine", "/rerun/shell", "/rerun/replay", "/ledger", "/workspace", "/streams", "/rerun", ""}
-	return slices.IndexFunc(rooms, func(room string) bool { return under(pkg, "cmd/lam/internal/batch"+room) })
+// carryParts are package carry and the packages that it is built on, from the bottom up.
+func carryParts() []string {
+	return []string{"host", "system", "machine", "rerun/shell", "rerun/replay", "ledger", "workspace", "streams", "rerun", "carry"}
+}
+
+// carryPosition returns the position of a package in carryParts, or -1.
+func carryPosition(pkg string) int {
+	return slices.IndexFunc(carryParts(), func(part string) bool { return under(pkg, "cmd/lam/internal/"+part) })
+}
+
+// foldCarryPart returns the name of a package in layers, where carry stands for all of carryParts.
+func foldCarryPart(pkg string) string {
+	if carryPosition(pkg) >= 0 {
+		return "cmd/lam/internal/carry"
+	}
+	return pkg
 }

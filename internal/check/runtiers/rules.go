@@ -12,17 +12,17 @@ import (
 var always = []string{
 	// What releases have promised.
 	"internal/check/compat *", "internal/check/e2e TestReleased*", "internal/check/e2e TestUpgradeInPlace", "lamd/pod TestFabricOutlivesAnUpgrade",
-	"cmd/lam/internal/batch TestJobOfA*Release", "cmd/lam/internal/cli/proctool TestImagesOfTheReleaseBefore",
+	"cmd/lam/internal/carry TestJobOfA*Release", "cmd/lam/internal/cli/proctool TestImagesOfTheReleaseBefore",
 	// The kernels of Red Hat.
 	"internal/check/guests TestImitatedKernels",
 	// Other writers.
-	"internal/check/e2e TestSamePromises", "internal/check/e2e Test*RefusesChangedFiles", "cmd/lam/internal/batch TestScratchOfOthersStays",
+	"internal/check/e2e TestSamePromises", "internal/check/e2e Test*RefusesChangedFiles", "cmd/lam/internal/carry TestScratchOfOthersStays",
 	// Random faults, lam sbatch, and an eviction.
 	"internal/check/e2e TestChaos", "internal/check/scripts TestScripts", "internal/check/schedulers TestHTCondor",
 }
 
 // alwaysWithRace are the packages whose quick tests every sample repeats with the race detector. Others take turns.
-var alwaysWithRace = []string{"lamd", "lamd/pod", "membership", "scheduler", "mpirun", "journal", "cmd/lam/internal/batch", "cmd/lam/internal/batch/streams"}
+var alwaysWithRace = []string{"lamd", "lamd/pod", "membership", "scheduler", "mpirun", "journal", "cmd/lam/internal/carry", "cmd/lam/internal/streams"}
 
 // concerns lists the tests of other packages that a change concerns, by the beginnings of its path.
 var concerns = map[string][]string{
@@ -41,11 +41,11 @@ var concerns = map[string][]string{
 		"pause *", "migrate *", "cmd/lam/internal/cli/proctool *",
 	},
 	"journal/ internal/aside/ internal/sigtrace/ internal/engine/undo/": {
-		"journal *", "journal/witness *", "internal/check/e2e TestSamePromisesAtOtherSites", "internal/check/cpython *", "internal/check/e2e Test*File*", "cmd/lam/internal/batch Test*Killed*",
+		"journal *", "journal/witness *", "internal/check/e2e TestSamePromisesAtOtherSites", "internal/check/cpython *", "internal/check/e2e Test*File*", "cmd/lam/internal/carry Test*Killed*",
 		"internal/check/e2e TestLateStepsRollBack",
 	},
-	"cmd/lam/internal/batch/ cmd/lam/internal/batchjobs/ cmd/lam/internal/script/ cmd/lam/internal/slurm/ cmd/lam/internal/solo/ cmd/lam/internal/step/": {
-		"cmd/lam/internal/batch *", "cmd/lam/internal/script *", "cmd/lam/internal/slurm *", "internal/check/schedulers *", "internal/check/workflows *",
+	"cmd/lam/internal/": {
+		"cmd/lam/internal/carry *", "cmd/lam/internal/script *", "cmd/lam/internal/slurm *", "internal/check/schedulers *", "internal/check/workflows *",
 	},
 	"lamd/ scheduler/ membership/ mpirun/ pmi/ internal/remote/ internal/mpilib/ internal/rankenv/": {"internal/check/e2e *"},
 }

@@ -16,15 +16,15 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
-	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
+	"github.com/lampause/lampause/cmd/lam/internal/catalog"
+	"github.com/lampause/lampause/cmd/lam/internal/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/rerun"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/cmd/lam/internal/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/system"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/cmdline/fileflags"
@@ -59,15 +59,15 @@ type batchOptions struct {
 	fabric           fabric         // likewise
 	mpiLibrary       mpiLibrary     // likewise
 	cluster          *slurm.OnNodes // of the program there; nil: it runs here
-	script           batch.Script   // nil unless the program is the whole batch script
+	script           carry.Script   // nil unless the program is the whole batch script
 	passWarning      bool           // as in script.Script
 	killedBy         unix.Signal    // that has ended the script
-	launch           batch.Launch   // of srun
+	launch           carry.Launch   // of srun
 
 	given   func(flag string) bool // on the command line, or preset
-	carried bool                   // batch.Carry was called
+	carried bool                   // carry.Run was called
 	flags   *pflag.FlagSet         // of a whole script
-	limits  batch.Limits
+	limits  carry.Limits
 	rules   system.Rules // of the batch system, once carry has run
 
 	files      fileflags.Policy
@@ -258,7 +258,7 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 	}
 	if why := kernel.CanCheckpoint(); why != nil {
 		if err = o.mayRunPlain(ctx, sys, dir, argv, why); err == nil {
-			batchjobs.Unprotected(ctx, a.Env.Get, sys, dir, why)
+			catalog.Unprotected(ctx, a.Env.Get, sys, dir, why)
 			p := o.launch.Of(job.Program{Argv: argv, Env: os.Environ()}, 0)
 			r.Code, err = solo.RunPlain(ctx, p.Argv, p.Env, link.Stdio, signals, why)
 		}
@@ -267,14 +267,14 @@ func (a *App) carry(ctx context.Context, o *batchOptions, argv []string, signals
 		}
 		return r, err
 	}
-	engine := batch.Engine(solo.Engine{})
+	engine := carry.Engine(solo.Engine{})
 	if o.cluster != nil {
 		a.Stderr = link.Stdio[2]
 		o.cluster.Hear(signals, link.Stdio[1])
 		engine = o.cluster
 	}
 	o.carried = true
-	status, err := batch.Carry(ctx, tracker(a, o, dir).Attach(ctx, batch.Config{
+	status, err := carry.Run(ctx, tracker(a, o, dir).Attach(ctx, carry.Config{
 		System: sys, Engine: engine, Cluster: o.cluster != nil, Dir: dir, Name: o.name, Script: o.script,
 		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd}, Launch: o.launch,
 		Stdio: link.Stdio, Outputs: link.Outputs, Interval: o.interval, Margin: o.margin, Signals: signals, Quiet: o.quiet,

@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun/shell"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
+	"github.com/lampause/lampause/cmd/lam/internal/rerun/shell"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/cmd/lam/internal/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/system"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
@@ -56,26 +56,26 @@ func passesStatus(script string) bool {
 
 func newFollowStops() *cobra.Command {
 	return &cobra.Command{
-		Use: batch.FollowCommand + " PID", Short: "Suspend the program of lam batch together with it",
+		Use: carry.FollowCommand + " PID", Short: "Suspend the program of lam batch together with it",
 		Hidden: true, Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			pid, err := strconv.Atoi(args[0])
 			if err == nil {
-				batch.FollowStops(pid, os.Stdin)
+				carry.FollowStops(pid, os.Stdin)
 			}
 			return err
 		},
 	}
 }
 
-// restoreOutput refills the job's output, which the batch system has emptied, if a run fails before batch.Carry.
+// restoreOutput refills the job's output, which the batch system has emptied, if a run fails before carry.Run.
 func (a *App) restoreOutput(ctx context.Context, o *batchOptions, failure error) {
 	s, ok := system.NewSlurm(a.Env.Get)
 	if failure == nil || o.carried || !ok || !o.isJob() || !system.Continues(a.Env.Get) {
 		return
 	}
 	dir, _ := o.directory(s, ".") // then nothing is found
-	if err := batch.RestoreOutput(ctx, batch.Config{
+	if err := carry.RestoreOutput(ctx, carry.Config{
 		System: s, Dir: dir, Script: o.script, Stdio: streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, Outputs: system.ScriptOutputs(a.Env.Get),
 		Say: func(text string) { a.Note("%s", text) },
 	}); err != nil {

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
+	"github.com/lampause/lampause/cmd/lam/internal/catalog"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
@@ -17,24 +17,24 @@ import (
 )
 
 // findBatch finds the user's batch jobs; with a directory, only those in it.
-func findBatch(a *App, only string) *batchjobs.Survey {
+func findBatch(a *App, only string) *catalog.Survey {
 	var dirs []string
 	for _, dir := range []string{cmp.Or(only, ".lam"), a.Env.Get("LAM_BATCH_DIR")} {
 		if abs, err := filepath.Abs(dir); err == nil && dir != "" {
 			dirs = append(dirs, abs)
 		}
 	}
-	s := batchjobs.Find(a.Env.Get, func(err error) { a.Note("%v", err) }, dirs...)
+	s := catalog.Find(a.Env.Get, func(err error) { a.Note("%v", err) }, dirs...)
 	if only != "" {
 		only = cmdline.ResolvePath(only)
-		s.Jobs = slices.DeleteFunc(s.Jobs, func(j *batchjobs.Job) bool { return filepath.Dir(j.Dir) != only })
+		s.Jobs = slices.DeleteFunc(s.Jobs, func(j *catalog.Job) bool { return filepath.Dir(j.Dir) != only })
 	}
 	return s
 }
 
 // batchNamed returns the batch job that a word names, or the tasks of that array. It returns none for the number
 // of a cluster's job.
-func batchNamed(ctx context.Context, a *App, s *batchjobs.Survey, word string) ([]*batchjobs.Job, error) {
+func batchNamed(ctx context.Context, a *App, s *catalog.Survey, word string) ([]*catalog.Job, error) {
 	jobs, doubt := s.Named(word)
 	if len(jobs) == 0 {
 		if task := s.Waiting(ctx, word); task != nil {

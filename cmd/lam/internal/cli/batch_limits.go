@@ -11,11 +11,11 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
 )
 
 // addLimits adds the flags that bound a batch job.
-func addLimits(f *pflag.FlagSet, l *batch.Limits) {
+func addLimits(f *pflag.FlagSet, l *carry.Limits) {
 	l.Keep = 7 * day
 	f.Var((*longDuration)(&l.Time), "lam-max-time", "store and end the job after this `TIME` in all runs together, such as 36h, 30d or 30-00:00:00 (default: no limit)")
 	f.Var((*runCount)(&l.Runs), "lam-max-runs", "store and end the job after `N` runs (default: no limit)")

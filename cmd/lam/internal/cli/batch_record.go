@@ -6,17 +6,17 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
-	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
+	"github.com/lampause/lampause/cmd/lam/internal/catalog"
+	"github.com/lampause/lampause/cmd/lam/internal/ledger"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
+	"github.com/lampause/lampause/cmd/lam/internal/system"
 	"github.com/lampause/lampause/internal/cmdline/progress"
 	"github.com/lampause/lampause/internal/usertext"
 )
 
 // tracker returns what records a run whose checkpoints are below dir.
-func tracker(a *App, o *batchOptions, dir string) *batchjobs.Tracker {
-	t := &batchjobs.Tracker{Getenv: a.Env.Get, Whole: o.isJob()}
+func tracker(a *App, o *batchOptions, dir string) *catalog.Tracker {
+	t := &catalog.Tracker{Getenv: a.Env.Get, Whole: o.isJob()}
 	if t.Whole {
 		t.Flags = append(o.args(), "--lam-dir="+dir)
 	}
@@ -36,7 +36,7 @@ func accepted(ctx context.Context, a *App, o *batchOptions, s *script.Submission
 					a.Note("job %s is not recorded in %s until it runs: %v", id, l.Dir, err)
 				}
 			}
-			err = batchjobs.IndexOf(a.Env.Get).Submitted(name, identity, s.Request().Name(), filepath.Join(dir, stored), began)
+			err = catalog.IndexOf(a.Env.Get).Submitted(name, identity, s.Request().Name(), filepath.Join(dir, stored), began)
 		}
 		if progress.On(a.Stderr, "any") == nil || o.quiet {
 			return

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
+	"github.com/lampause/lampause/cmd/lam/internal/catalog"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/job"
 )
@@ -47,7 +47,7 @@ func newClean(a *App) *cobra.Command {
 			if o.ended && len(args) == 0 {
 				return cmdline.Usage("--ended: name the jobs that have ended")
 			}
-			s, named := findBatch(a, o.dir), map[*batchjobs.Job]bool{}
+			s, named := findBatch(a, o.dir), map[*catalog.Job]bool{}
 			for _, word := range args {
 				jobs, err := s.Named(word)
 				if err != nil || len(jobs) == 0 {
@@ -57,7 +57,7 @@ func newClean(a *App) *cobra.Command {
 					named[j] = true
 				}
 			}
-			jobs := slices.DeleteFunc(s.Jobs, func(j *batchjobs.Job) bool { return len(args) > 0 && !named[j] })
+			jobs := slices.DeleteFunc(s.Jobs, func(j *catalog.Job) bool { return len(args) > 0 && !named[j] })
 			return o.clean(cmd.Context(), a, s.Inspect(cmd.Context(), jobs), len(args) > 0)
 		},
 	}
@@ -68,7 +68,7 @@ func newClean(a *App) *cobra.Command {
 }
 
 // clean fails if a removal does, or if a job has to stay that was named for removal.
-func (o cleanOptions) clean(ctx context.Context, a *App, jobs []*batchjobs.Job, named bool) (failed error) {
+func (o cleanOptions) clean(ctx context.Context, a *App, jobs []*catalog.Job, named bool) (failed error) {
 	list, removable := []leftover{}, false
 	var rows [][]string
 	for _, j := range jobs {

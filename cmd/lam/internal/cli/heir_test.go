@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/ledger"
 	"github.com/lampause/lampause/internal/check/controltest"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"

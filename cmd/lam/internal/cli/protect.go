@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
+	"github.com/lampause/lampause/cmd/lam/internal/catalog"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/internal/apierror"
@@ -160,7 +160,7 @@ func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) (e
 		a.Note("%q comes before lam protect, and so runs twice now and again in every run: move it below", line)
 	}
 	if o.script, s.PassWarning = s, o.passWarning; s.IsJob() {
-		o.name = batchjobs.ScriptStep
+		o.name = catalog.ScriptStep
 	}
 	if why := kernel.CanCheckpoint(); why != nil {
 		return a.unprotected(ctx, o, s, why)
@@ -190,7 +190,7 @@ func (a *App) unprotected(ctx context.Context, o *batchOptions, s *script.Script
 	if err != nil {
 		return err
 	}
-	batchjobs.Unprotected(ctx, a.Env.Get, sys, dir, why)
+	catalog.Unprotected(ctx, a.Env.Get, sys, dir, why)
 	a.Note("cannot protect the job, which runs without checkpoints: %v", why)
 	return s.Exec()
 }

@@ -3,10 +3,10 @@ package cli
 import (
 	"context"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/cmd/lam/internal/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/rerun"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
+	"github.com/lampause/lampause/cmd/lam/internal/system"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/lamd/hosts"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
+	"github.com/lampause/lampause/cmd/lam/internal/catalog"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/cmdline/progress"
@@ -92,7 +92,7 @@ func resumeSuspended(cmd *cobra.Command, a *App, word string, args []string) err
 }
 
 // resumeBatch submits a batch job again, with the options of c. given has lam's part of them.
-func resumeBatch(cmd *cobra.Command, a *App, s *batchjobs.Survey, j *batchjobs.Job, given *batchOptions, c script.Command) error {
+func resumeBatch(cmd *cobra.Command, a *App, s *catalog.Survey, j *catalog.Job, given *batchOptions, c script.Command) error {
 	sub := &script.Submission{Command: c, Stdout: a.Stdout, Stderr: a.Stderr, Warn: func(text string) { a.Note("%s", text) }}
 	r, err := j.Request(sub.Warn)
 	if err != nil {

@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
-	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
+	"github.com/lampause/lampause/cmd/lam/internal/catalog"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/cmd/lam/internal/system"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/cmdline/fileflags"
 	"github.com/lampause/lampause/internal/state/helper"
@@ -90,7 +90,7 @@ func (a *App) submittedSettings(o *batchOptions) (s script.Settings, err error) 
 			return s, err
 		}
 	}
-	s.Flags, s.Variables = o.args(), []string{batchjobs.IndexOf(a.Env.Get).Variable()}
+	s.Flags, s.Variables = o.args(), []string{catalog.IndexOf(a.Env.Get).Variable()}
 	for _, key := range append(system.ScriptVariables(), "LAM_STATE_DIR", "LAM_RUNTIME_DIR", "LAM_NO_SPARE", helper.Variable) {
 		if value := os.Getenv(key); value != "" && (key != "LAM_BATCH_JOB" || !script.Inside(os.Getenv)) {
 			s.Variables = append(s.Variables, key+"="+value)

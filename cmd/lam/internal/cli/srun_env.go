@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
-	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
+	"github.com/lampause/lampause/cmd/lam/internal/catalog"
+	"github.com/lampause/lampause/cmd/lam/internal/system"
 )
 
 // scriptFlag gives lam in a step one variable of the batch script. With --export=NONE the step has
@@ -24,7 +24,7 @@ func (a *App) scriptSettings() (flags []string) {
 			flags = append(flags, "--"+scriptFlag+"="+key+"="+value)
 		}
 	}
-	return append(flags, "--"+scriptFlag+"="+batchjobs.IndexOf(a.Env.Get).Variable())
+	return append(flags, "--"+scriptFlag+"="+catalog.IndexOf(a.Env.Get).Variable())
 }
 
 // withSettings returns getenv, overruled by settings of the form NAME=VALUE.

@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/cmd/lam/internal/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/rerun"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/step"
 	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
+	"github.com/lampause/lampause/cmd/lam/internal/system"
 	"github.com/lampause/lampause/internal/cmdline"
 )
 

@@ -7,14 +7,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
+	"github.com/lampause/lampause/cmd/lam/internal/catalog"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 )
 
 // showBatchJobs prints a list of batch jobs.
-func showBatchJobs(a *App, jobs []*batchjobs.Job) error {
+func showBatchJobs(a *App, jobs []*catalog.Job) error {
 	header := []string{"BATCH-JOB", "NAME", "STATE", "PROTECTED", "AGE", "SIZE", "RUNS", "COMPUTED", "COST", "ON-DISK", "EXIT", "NOTE"}
 	count := map[string]int{}
 	for _, j := range jobs {
@@ -29,7 +29,7 @@ func showBatchJobs(a *App, jobs []*batchjobs.Job) error {
 		if c := j.Checkpoint; c != nil {
 			protected, age, size = j.Protected, spanText(c.Age), job.SizeText(c.Bytes)
 		}
-		begun := j.State == batchjobs.Running || j.State == batchjobs.Queued && j.Vanished()
+		begun := j.State == catalog.Running || j.State == catalog.Queued && j.Vanished()
 		if begun && j.Protected != "YES" || j.Protected == "AT_RISK" && j.Checkpoint != nil {
 			protected, notes = j.Protected, append([]string{j.Why}, notes...)
 		}
@@ -46,7 +46,7 @@ func showBatchJobs(a *App, jobs []*batchjobs.Job) error {
 }
 
 // describeBatchJob prints all that is known of a batch job.
-func describeBatchJob(a *App, j *batchjobs.Job) error {
+func describeBatchJob(a *App, j *catalog.Job) error {
 	if a.Format == cmdline.FormatJSON {
 		return a.EmitJSON(j)
 	}
@@ -75,7 +75,7 @@ func describeBatchJob(a *App, j *batchjobs.Job) error {
 }
 
 // batchFacts are the lines at the top, name and value. Empty ones are not printed.
-func batchFacts(j *batchjobs.Job) [][2]string {
+func batchFacts(j *catalog.Job) [][2]string {
 	state, checkpoint, disk, next := string(j.State), "none", "nothing", ""
 	if j.SlurmState != "" && j.SlurmState != state {
 		state += ", in Slurm " + j.SlurmState
@@ -92,7 +92,7 @@ func batchFacts(j *batchjobs.Job) [][2]string {
 	if len(j.Left) > 0 {
 		disk = job.SizeText(j.Bytes) + " in " + strings.Join(j.Left, ", ")
 	}
-	if j.State == batchjobs.Stored {
+	if j.State == catalog.Stored {
 		next = fmt.Sprintf("`lam resume %s` continues it, `lam clean --remove %[1]s` removes it", j.ID)
 	}
 	cost := spanText(j.Cost) + " for starts, checkpoints and restores"

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
+	"github.com/lampause/lampause/cmd/lam/internal/catalog"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
@@ -52,9 +52,9 @@ func newJobs(a *App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var found []*batchjobs.Job
+			var found []*catalog.Job
 			var asked time.Time
-			batch := func() []*batchjobs.Job {
+			batch := func() []*catalog.Job {
 				if time.Since(asked) > batchEvery {
 					s := findBatch(a, dir)
 					found, asked = s.Inspect(cmd.Context(), s.Jobs), time.Now()
@@ -76,7 +76,7 @@ func newJobs(a *App) *cobra.Command {
 }
 
 // showAllJobs prints the jobs of the cluster, and then the batch jobs. JSON has one kind only.
-func showAllJobs(ctx context.Context, a *App, c *control.Client, batch func() []*batchjobs.Job) error {
+func showAllJobs(ctx context.Context, a *App, c *control.Client, batch func() []*catalog.Job) error {
 	jobs, err := c.Jobs(ctx)
 	switch {
 	case noCluster(err) && len(batch()) > 0:

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/ledger"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/mask"

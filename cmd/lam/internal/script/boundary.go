@@ -24,7 +24,7 @@ func announceStep(dir string) {
 	}
 }
 
-// Boundaries implements batch.Script. It listens until the process ends.
+// Boundaries implements carry.Script. It listens until the process ends.
 func (s *Script) Boundaries() <-chan struct{} {
 	requests, _ := wishes.Hear(boundarySocket(s.dir), os.Getuid()) // periodic checkpoints suffice
 	return requests.Come()

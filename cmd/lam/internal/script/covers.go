@@ -12,13 +12,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
 	"github.com/lampause/lampause/cmd/lam/internal/step"
 )
 
 // standIns returns the mounts that put StandIn in the place of Slurm's commands and ssh. The mounted file is
 // only a #! line, so no process has it open or mapped at a checkpoint.
-func (s *Script) standIns(resumes bool) (covers []batch.Mount, err error) {
+func (s *Script) standIns(resumes bool) (covers []carry.Mount, err error) {
 	standIn := filepath.Join(s.dir, standInName)
 	line, err := firstLineFor(s.Lam, StandInCommand)
 	if err == nil {
@@ -46,7 +46,7 @@ func (s *Script) standIns(resumes bool) (covers []batch.Mount, err error) {
 			default:
 				err = errors.Join(err, s.keepOriginal(path))
 			}
-			covers = append(covers, batch.Mount{Source: standIn, Target: path})
+			covers = append(covers, carry.Mount{Source: standIn, Target: path})
 		}
 	}
 	return covers, err

@@ -118,7 +118,7 @@ func Disinherit() error {
 	return nil
 }
 
-// StepVariables implements batch.Script.
+// StepVariables implements carry.Script.
 func (*Script) StepVariables(temp string) []string {
 	return []string{step.DirVariable + "=" + temp, insideVariable + "=1"}
 }

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
 	"github.com/lampause/lampause/internal/host/statefile"
 )
 
@@ -22,8 +22,8 @@ const (
 	requeuedName    = "requeued" // exists if the script has requeued its own job
 )
 
-// Install implements batch.Script.
-func (s *Script) Install(dir string, resumes bool) (argv []string, covers []batch.Mount, err error) {
+// Install implements carry.Script.
+func (s *Script) Install(dir string, resumes bool) (argv []string, covers []carry.Mount, err error) {
 	s.dir = dir
 	path, stored := s.path, filepath.Join(dir, spoolName)
 	if s.IsJob() {
@@ -79,7 +79,7 @@ func storeFrom(path string, content io.Reader) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// Requeued implements batch.Script.
+// Requeued implements carry.Script.
 func (s *Script) Requeued(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, requeuedName))
 	return err == nil

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batchjobs"
+	"github.com/lampause/lampause/cmd/lam/internal/catalog"
 	"github.com/lampause/lampause/internal/check/slurmtest"
 	"github.com/lampause/lampause/internal/check/tier"
 )
@@ -32,7 +32,7 @@ func (s site) says(line string, patterns ...string) {
 	}
 }
 
-func (s site) look(id string) (j batchjobs.Job) {
+func (s site) look(id string) (j catalog.Job) {
 	s.t.Helper()
 	out := s.shell("cd /; lam job -o json " + id)
 	if err := json.Unmarshal([]byte(strings.TrimSuffix(out, "exit 0")), &j); err != nil {
@@ -75,7 +75,7 @@ func outOfMemory(s site) {
 	s.ends(next, "COMPLETED")
 	s.want("slurm-"+next+".out", "before\nafter\nsolved\n")
 	s.want("result", "solved\n")
-	if j := s.look(next); j.ID != id || j.State != batchjobs.Done || j.Runs != 2 || j.Computed == 0 || j.Cost == 0 {
+	if j := s.look(next); j.ID != id || j.State != catalog.Done || j.Runs != 2 || j.Computed == 0 || j.Cost == 0 {
 		s.t.Errorf("%+v", j)
 	}
 	s.says("lam clean --remove "+id, "nothing to clean")

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/cmd/lam/internal/system"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/job"
 )

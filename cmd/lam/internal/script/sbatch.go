@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
+	"github.com/lampause/lampause/cmd/lam/internal/host"
 )
 
 // triedVariable is set for sbatch, which may be a wrapper that calls lam sbatch. It lists the pid of the submitting

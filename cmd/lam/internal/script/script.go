@@ -105,7 +105,7 @@ func (s *Script) Exec() error {
 	return execute(s.command(path), append(os.Environ(), plainVariable+"="+strconv.Itoa(os.Getpid())))
 }
 
-// IsJob implements batch.Script.
+// IsJob implements carry.Script.
 func (s *Script) IsJob() bool {
 	spool := filepath.Base(filepath.Dir(s.path))
 	return s.Getenv("SLURM_JOB_ID") != "" && filepath.Base(s.path) == spoolName ||

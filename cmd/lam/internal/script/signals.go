@@ -16,7 +16,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
-// SignalSteps implements batch.Script. The srun of each step forwards the signal. SIGTERM also goes to MPI
+// SignalSteps implements carry.Script. The srun of each step forwards the signal. SIGTERM also goes to MPI
 // launchers: a shell runs its traps only once they have ended.
 func (s *Script) SignalSteps(sig unix.Signal) {
 	pids, _ := procfs.Numbered("/proc") // without /proc nothing would run
@@ -46,7 +46,7 @@ func Die(sig unix.Signal) error {
 
 var signalOption = regexp.MustCompile(`--signal[= ]["']?([^\s"']+)`)
 
-// Warning implements batch.Script. Source: --signal in sbatch(1).
+// Warning implements carry.Script. Source: --signal in sbatch(1).
 func (s *Script) Warning() (sig unix.Signal, before time.Duration) {
 	if s.PassWarning {
 		return 0, 0

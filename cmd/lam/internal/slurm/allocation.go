@@ -1,14 +1,14 @@
 // Package slurm runs the program of lam srun in a Slurm allocation. On one node that is a single job
 // step (Allocation.Step). On several it is a cluster with a task on each node (OnNodes), in which
-// another node takes over if that of the batch script dies (Heir). Package batch carries the program
+// another node takes over if that of the batch script dies (Heir). Package carry carries the program
 // from one allocation to the next.
 package slurm
 
 import (
 	"strconv"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/cmd/lam/internal/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/system"
 	"github.com/lampause/lampause/internal/hostfile"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/mpirun"

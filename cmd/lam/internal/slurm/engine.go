@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
+	"github.com/lampause/lampause/cmd/lam/internal/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/streams"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
@@ -25,7 +25,7 @@ import (
 	"github.com/lampause/lampause/mpirun"
 )
 
-// OnNodes runs programs for package batch as jobs on several nodes. Each run of a program
+// OnNodes runs programs for package carry as jobs on several nodes. Each run of a program
 // has a cluster of its own.
 type OnNodes struct {
 	On hosts.Options // the caller sets the daemon and its ports
@@ -55,8 +55,8 @@ func (n *OnNodes) Hear(signals chan<- os.Signal, stdout *os.File) {
 	}
 }
 
-// Start implements batch.Engine.
-func (n *OnNodes) Start(ctx context.Context, p job.Program, a batch.Around) (batch.Program, error) {
+// Start implements carry.Engine.
+func (n *OnNodes) Start(ctx context.Context, p job.Program, a carry.Around) (carry.Program, error) {
 	if a.Preflight {
 		n.args = append([]string{"--preflight"}, n.args...)
 	}
@@ -66,7 +66,7 @@ func (n *OnNodes) Start(ctx context.Context, p job.Program, a batch.Around) (bat
 	return n.run(ctx, a, p.Env, nil)
 }
 
-// Check implements batch.Engine. The nodes check the contents when they read them, all at once.
+// Check implements carry.Engine. The nodes check the contents when they read them, all at once.
 func (n *OnNodes) Check(_ context.Context, images *image.JobDir, e job.Epoch) error {
 	return eachImage(images, e, func(img *image.Reader) error { return img.BelongsTo(os.Geteuid()) })
 }
@@ -88,8 +88,8 @@ func eachImage(images *image.JobDir, e job.Epoch, check func(*image.Reader) erro
 	return err
 }
 
-// Restart implements batch.Engine.
-func (n *OnNodes) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a batch.Around) (batch.Program, []job.Note, error) {
+// Restart implements carry.Engine.
+func (n *OnNodes) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a carry.Around) (carry.Program, []job.Note, error) {
 	p, err := n.run(ctx, a, os.Environ(), &control.Shared{
 		Dir: images.Path(), Epoch: e, BatchJob: n.a.system().ID(), OnConflict: a.OnConflict,
 		OldPrograms: strings.Join(a.OldPrograms, ":"), FilesExempt: strings.Join(a.Files.Exempt, "\x00"),
@@ -106,7 +106,7 @@ type conflictError struct{ error }
 func (e conflictError) Unwrap() []error { return []error{e.error, job.ErrConflict} }
 
 // run boots the cluster, and has mpirun start the program or follow it from an epoch on.
-func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *control.Shared) (_ batch.Program, err error) {
+func (n *OnNodes) run(ctx context.Context, a carry.Around, env []string, from *control.Shared) (_ carry.Program, err error) {
 	if warning := n.placed.crowded(n.a.Env.Get, runtime.NumCPU()); warning != "" {
 		n.a.Note("%s", warning)
 	}
@@ -117,7 +117,7 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *c
 	}
 	p, release, err := n.a.Process("lam")
 	if err == nil {
-		release() // batch.Carry handles the signals
+		release() // carry.Run handles the signals
 		p.Dirs, p.Signals, p.FilesKey, p.Begun, p.Ranks = d, r.signals, a.Files.Key, r.begun.Store, n.placed.ranks
 		p.Environ, p.Become, p.BatchJob = env, nil, n.a.system().ID()
 		if from != nil {
@@ -173,7 +173,7 @@ func (n *OnNodes) run(ctx context.Context, a batch.Around, env []string, from *c
 }
 
 // boot starts the cluster of a run.
-func (n *OnNodes) boot(ctx context.Context, a batch.Around, d paths.Dirs, resumes bool) (r *nodesProgram, err error) {
+func (n *OnNodes) boot(ctx context.Context, a carry.Around, d paths.Dirs, resumes bool) (r *nodesProgram, err error) {
 	r = &nodesProgram{common: n.commonDir(a.Step, resumes), signals: make(chan os.Signal, 16), gone: make(chan struct{}), ended: make(chan struct{})}
 	r.client, r.script, r.lostMajority = d.Client(), n.script, n.lostMajority
 	on := n.On
@@ -191,7 +191,7 @@ func (n *OnNodes) boot(ctx context.Context, a batch.Around, d paths.Dirs, resume
 // lostError is the failure of a boot in which a node died or stayed silent.
 type lostError struct{ error }
 
-func (e lostError) Unwrap() []error { return []error{e.error, batch.ErrLost} }
+func (e lostError) Unwrap() []error { return []error{e.error, carry.ErrLost} }
 
 // restart starts the program from where it is stored.
 func (n *OnNodes) restart(ctx context.Context, c *control.Client, from control.Shared, printed string) (e mpirun.Earlier, err error) {

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/ledger"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 )

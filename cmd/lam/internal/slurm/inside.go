@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
+	"github.com/lampause/lampause/cmd/lam/internal/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/streams"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/job"
@@ -55,7 +55,7 @@ func (a *Allocation) Script(ctx context.Context, spares int, options []string) (
 }
 
 // describe adds to a job what mpirun has no options for.
-func (n *OnNodes) describe(ctx context.Context, s *job.Spec, a batch.Around) {
+func (n *OnNodes) describe(ctx context.Context, s *job.Spec, a carry.Around) {
 	s.StartDir, s.BatchJob = a.StartDir, n.a.system().ID()
 	if n.view == nil {
 		return

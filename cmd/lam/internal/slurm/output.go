@@ -10,7 +10,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/streams"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/journal"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/rerun"
 )
 
 // variables is an environment.

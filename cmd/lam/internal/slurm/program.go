@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
@@ -109,9 +109,9 @@ func (r *nodesProgram) removeCommon() {
 	}
 }
 
-// Checkpoint implements batch.Program. Output printed until the ranks are frozen is in the image, too, so the
+// Checkpoint implements carry.Program. Output printed until the ranks are frozen is in the image, too, so the
 // marks of the output may be taken earlier.
-func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, last bool, h batch.Hooks) (s batch.Saved, err error) {
+func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, last bool, h carry.Hooks) (s carry.Saved, err error) {
 	w := r.begun.Load()
 	if w == nil {
 		return s, errors.New("the program has not begun")
@@ -151,13 +151,13 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 		if is, jerr := r.client.Job(ctx, w.ID); r.exited.Load() || jerr == nil && is.Own {
 			err = fmt.Errorf("%w: %w", err, unix.ESRCH)
 		} else if jerr == nil && is.State.Final() {
-			err = fmt.Errorf("%w: %w", err, batch.ErrLost)
+			err = fmt.Errorf("%w: %w", err, carry.ErrLost)
 		} else if apierror.CodeOf(err) == apierror.NoSpace {
 			err = fullError{err}
 		}
 		return s, err
 	}
-	s = batch.Saved{
+	s = carry.Saved{
 		Epoch: done.Epoch, Stall: time.Duration(done.StallMS * float64(time.Millisecond)), Took: time.Since(begin), Bytes: done.Bytes, New: done.Stored,
 	}
 	if detail, err := r.client.Job(ctx, w.ID); err == nil { // else as the last time
@@ -215,7 +215,7 @@ func (r *nodesProgram) afterRecovery(ctx context.Context, id job.ID, knows func(
 		case is.State.Final() && is.Own:
 			return 0, errEnded
 		case is.State.Final():
-			return 0, batch.ErrLost
+			return 0, carry.ErrLost
 		case !wait.Sleep(waiting, postponeBy):
 			return 0, errors.New("the job or its output is still recovering; the checkpoint is tried again")
 		}
@@ -223,18 +223,18 @@ func (r *nodesProgram) afterRecovery(ctx context.Context, id job.ID, knows func(
 	return 0, errEnded
 }
 
-// Remains implements batch.Remains.
-func (r *nodesProgram) Remains(ctx context.Context, images *image.JobDir, printed string) (batch.Saved, error) {
+// Remains implements carry.Remains.
+func (r *nodesProgram) Remains(ctx context.Context, images *image.JobDir, printed string) (carry.Saved, error) {
 	w := r.begun.Load()
 	if w == nil {
-		return batch.Saved{}, errors.New("the program had not begun")
+		return carry.Saved{}, errors.New("the program had not begun")
 	}
 	return remains(ctx, r.client, w.ID, images, printed)
 }
 
 // remains stores the newest checkpoint of a job that has ended for want of nodes, unless its image lacks some
 // of the output printed since an earlier checkpoint.
-func remains(ctx context.Context, c *control.Client, id job.ID, images *image.JobDir, printed string) (s batch.Saved, err error) {
+func remains(ctx context.Context, c *control.Client, id job.ID, images *image.JobDir, printed string) (s carry.Saved, err error) {
 	asking, stop := wait.WithTimeout(ctx, askMax)
 	defer stop()
 	if is, err := c.Job(asking, id); err != nil || !is.State.Final() {
@@ -247,7 +247,7 @@ func remains(ctx context.Context, c *control.Client, id job.ID, images *image.Jo
 // printed since a position.
 func storedSince(
 	ctx context.Context, store func(context.Context, job.ID, string) (control.Checkpointed, error), id job.ID, images *image.JobDir, printed string,
-) (s batch.Saved, err error) {
+) (s carry.Saved, err error) {
 	since, err := control.ParseCursor(printed)
 	if err != nil {
 		return s, err
@@ -257,7 +257,7 @@ func storedSince(
 		return s, err
 	}
 	err = eachImage(images, done.Epoch, func(img *image.Reader) error { return hasSince(img, since) })
-	return batch.Saved{Epoch: done.Epoch, Bytes: done.Bytes, New: done.Stored}, err
+	return carry.Saved{Epoch: done.Epoch, Bytes: done.Bytes, New: done.Stored}, err
 }
 
 // hasSince refuses an image without all that its ranks have written since a position.
@@ -270,7 +270,7 @@ func hasSince(img *image.Reader, since control.Cursor) error {
 	return nil
 }
 
-// Signal implements batch.Program.
+// Signal implements carry.Program.
 func (r *nodesProgram) Signal(s unix.Signal) error {
 	if s == unix.SIGTSTP || s == unix.SIGCONT { // Slurm suspends and resumes every node itself
 		return nil
@@ -290,10 +290,10 @@ func (r *nodesProgram) Signal(s unix.Signal) error {
 	return nil
 }
 
-// Asks implements batch.Program. The cluster handles the requests of its ranks itself.
+// Asks implements carry.Program. The cluster handles the requests of its ranks itself.
 func (r *nodesProgram) Asks() <-chan struct{} { return nil }
 
-// WatchLosses implements batch.LossWatcher. The cluster's own next checkpoint does not protect the job's next run.
+// WatchLosses implements carry.LossWatcher. The cluster's own next checkpoint does not protect the job's next run.
 func (r *nodesProgram) WatchLosses(ctx context.Context, report func(job.JournalLoss)) {
 	var known control.Protection
 	for !known.Ended && wait.Sleep(ctx, postponeBy) {
@@ -310,10 +310,10 @@ func (r *nodesProgram) WatchLosses(ctx context.Context, report func(job.JournalL
 	}
 }
 
-// Catches implements batch.Program. Only mpirun signals ranks.
+// Catches implements carry.Program. Only mpirun signals ranks.
 func (r *nodesProgram) Catches(unix.Signal) (bool, error) { return false, nil }
 
-// Wait implements batch.Program.
+// Wait implements carry.Program.
 func (r *nodesProgram) Wait(ctx context.Context) (unix.WaitStatus, error) {
 	select {
 	case <-ctx.Done():
@@ -325,13 +325,13 @@ func (r *nodesProgram) Wait(ctx context.Context) (unix.WaitStatus, error) {
 		if r.status.ExitStatus() == job.ExitConflict { // mpirun has listed the files; another run would end alike
 			return 0, &apierror.Exit{Code: job.ExitConflict, Err: job.ErrConflict}
 		}
-		return 0, batch.ErrLost
+		return 0, carry.ErrLost
 	case <-r.ended:
 	}
 	return r.status, nil
 }
 
-// Close implements batch.Program.
+// Close implements carry.Program.
 func (r *nodesProgram) Close() error {
 	r.stop()
 	<-r.ended

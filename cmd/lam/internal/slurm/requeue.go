@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
+	"github.com/lampause/lampause/cmd/lam/internal/ledger"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/wait"
@@ -53,7 +53,7 @@ func (h *Heir) store(ctx context.Context, id job.ID) {
 		is, err = h.Client.Job(waiting, id)
 	}
 	if err == nil && !is.State.Final() {
-		err = batch.Adopt(ctx, h.Dir, func(ctx context.Context, images *image.JobDir, printed string) (batch.Saved, error) {
+		err = carry.Adopt(ctx, h.Dir, func(ctx context.Context, images *image.JobDir, printed string) (carry.Saved, error) {
 			return storedSince(ctx, h.Client.VacateTo, id, images, printed)
 		})
 		if err == nil {

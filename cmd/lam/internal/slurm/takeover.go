@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/ledger"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
+	"github.com/lampause/lampause/cmd/lam/internal/ledger"
+	"github.com/lampause/lampause/cmd/lam/internal/system"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
@@ -179,7 +179,7 @@ func (h *Heir) attend(ctx context.Context, id job.ID, signals <-chan os.Signal, 
 	go func() {
 		defer close(stored)
 		say := func(text string) { h.Note("%s", text) }
-		err := batch.AttendAlone(ctx, h.system(), leave, say, func(ctx context.Context, last bool) error {
+		err := carry.AttendAlone(ctx, h.system(), leave, say, func(ctx context.Context, last bool) error {
 			if err := h.alone(ctx); err != nil {
 				return err
 			}
@@ -187,7 +187,7 @@ func (h *Heir) attend(ctx context.Context, id job.ID, signals <-chan os.Signal, 
 			if last {
 				store = h.Client.VacateTo
 			}
-			return batch.Adopt(ctx, h.Dir, func(ctx context.Context, images *image.JobDir, printed string) (batch.Saved, error) {
+			return carry.Adopt(ctx, h.Dir, func(ctx context.Context, images *image.JobDir, printed string) (carry.Saved, error) {
 				return storedSince(ctx, store, id, images, printed)
 			})
 		})
@@ -238,10 +238,10 @@ func (h *Heir) alone(ctx context.Context) error {
 func (h *Heir) adopt(ctx context.Context) {
 	err := h.alone(ctx)
 	if err == nil {
-		err = batch.Adopt(ctx, h.Dir, func(ctx context.Context, images *image.JobDir, printed string) (batch.Saved, error) {
+		err = carry.Adopt(ctx, h.Dir, func(ctx context.Context, images *image.JobDir, printed string) (carry.Saved, error) {
 			jobs, err := h.Client.Jobs(ctx)
 			if err != nil || len(jobs) == 0 {
-				return batch.Saved{}, err
+				return carry.Saved{}, err
 			}
 			return remains(ctx, h.Client, jobs[0].Job, images, printed)
 		})

@@ -11,14 +11,14 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/system"
+	"github.com/lampause/lampause/cmd/lam/internal/rerun"
 	"github.com/lampause/lampause/cmd/lam/internal/step"
 	"github.com/lampause/lampause/cmd/lam/internal/step/layout"
 	"github.com/lampause/lampause/cmd/lam/internal/step/mpi"
 	"github.com/lampause/lampause/cmd/lam/internal/step/node"
 	"github.com/lampause/lampause/cmd/lam/internal/step/options"
 	"github.com/lampause/lampause/cmd/lam/internal/step/site"
+	"github.com/lampause/lampause/cmd/lam/internal/system"
 	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
 )
@@ -224,7 +224,7 @@ func (t *Tasks) warn() {
 	}
 }
 
-// Launch is a batch.Launch that puts the stand-in in front of the program.
+// Launch is a carry.Launch that puts the stand-in in front of the program.
 func (t *Tasks) Launch(p job.Program, call int) job.Program {
 	id := strconv.Itoa(call)
 	if t.a.Env.Get("SLURM_JOB_NUM_NODES") == "1" { // in larger jobs, clusters use up Slurm's numbers

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/rerun"
+	"github.com/lampause/lampause/cmd/lam/internal/rerun"
 )
 
 func TestNeedlessOptions(t *testing.T) {

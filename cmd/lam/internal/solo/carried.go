@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/checkpoint"
 	"github.com/lampause/lampause/internal/engine/sandbox"
@@ -31,7 +31,7 @@ import (
 	"github.com/lampause/lampause/process/wishes"
 )
 
-// Engine runs programs for package batch.
+// Engine runs programs for package carry.
 type Engine struct{}
 
 // carried is a program that runs under lam, with the pod that takes all its checkpoints.
@@ -48,7 +48,7 @@ type carried struct {
 	durable    []string // as in pause.Config
 	polled     job.PolledLimit
 	checker    checkpoint.Checker
-	preflight  bool      // as in batch.Around
+	preflight  bool      // as in carry.Around
 	tried      job.Epoch // the last one
 
 	requests *wishes.Requests // the program's checkpoint requests; nil: not listening
@@ -57,8 +57,8 @@ type carried struct {
 	closed   error
 }
 
-// Start implements batch.Engine.
-func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch.Program, err error) {
+// Start implements carry.Engine.
+func (Engine) Start(ctx context.Context, p job.Program, a carry.Around) (_ carry.Program, err error) {
 	path, err := lookPath(p.Argv[0])
 	if err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func (Engine) Start(ctx context.Context, p job.Program, a batch.Around) (_ batch
 
 // hear listens for the program's checkpoint requests, under a name that is the same for all its runs by
 // the batch system, on every node.
-func hear(a batch.Around) (r *wishes.Requests, name string, err error) {
+func hear(a carry.Around) (r *wishes.Requests, name string, err error) {
 	name = fmt.Sprintf("lampause-%x", sha256.Sum256([]byte(a.Step)))
 	if r, err = wishes.Hear(name, os.Getuid()); err != nil {
 		return nil, "", err
@@ -109,7 +109,7 @@ func hear(a batch.Around) (r *wishes.Requests, name string, err error) {
 	return r, name, nil
 }
 
-// Check implements batch.Engine.
+// Check implements carry.Engine.
 func (Engine) Check(ctx context.Context, images *image.JobDir, e job.Epoch) error {
 	err := verifyImage(ctx, images, e)
 	if image.IsDamage(err) && images.DropDamagedHelpers(ctx, e, 0) {
@@ -126,8 +126,8 @@ func verifyImage(ctx context.Context, images *image.JobDir, e job.Epoch) error {
 	return errors.Join(img.BelongsTo(os.Geteuid()), img.Verify(ctx, image.Workers()), img.Close())
 }
 
-// Restart implements batch.Engine.
-func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a batch.Around) (_ batch.Program, notes []job.Note, err error) {
+// Restart implements carry.Engine.
+func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a carry.Around) (_ carry.Program, notes []job.Note, err error) {
 	img, err := images.Open(e, 0)
 	if err != nil {
 		return nil, nil, err
@@ -183,7 +183,7 @@ func besideJournal(p job.FilePolicy) job.FilePolicy {
 }
 
 // rollBackFiles starts the witness in n, and restores the files to their state at an epoch.
-func rollBackFiles(ctx context.Context, n *sandbox.Sandbox, e job.Epoch, a batch.Around) (*undo.Driver, []job.Note, error) {
+func rollBackFiles(ctx context.Context, n *sandbox.Sandbox, e job.Epoch, a carry.Around) (*undo.Driver, []job.Note, error) {
 	files, _, err := watch(ctx, n, a.Files, &a.Scratch)
 	if err != nil {
 		return nil, nil, err
@@ -199,7 +199,7 @@ func rollBackFiles(ctx context.Context, n *sandbox.Sandbox, e job.Epoch, a batch
 }
 
 // newCarried makes the pod of a program that does not run yet.
-func newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scratch.Tracker, inner, pid int, a batch.Around) (*carried, error) {
+func newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scratch.Tracker, inner, pid int, a carry.Around) (*carried, error) {
 	c := &carried{ns: n, temp: a.Temp, files: files, scratch: tracker, inner: inner, pid: pid, durable: a.Dirs, preflight: a.Preflight, polled: a.Polled}
 	if len(a.Moved) > 0 || a.Script {
 		files.Root = procfs.Root(n.PID())
@@ -231,7 +231,7 @@ func (c *carried) outsiders() Outsiders {
 	return Outsiders{given: c.given, unattended: true, durable: c.durable, root: c.files.Root, scratch: c.scratch, polled: c.polled, journal: c.files.Files}
 }
 
-// Wait implements batch.Program. Processes that still read the program's output may finish.
+// Wait implements carry.Program. Processes that still read the program's output may finish.
 func (c *carried) Wait(ctx context.Context) (unix.WaitStatus, error) {
 	defer watchGPUs(ctx, c.ns.PID())()
 	status, err := c.ns.Wait(ctx, c.inner)
@@ -244,17 +244,17 @@ func (c *carried) Wait(ctx context.Context) (unix.WaitStatus, error) {
 	return status, awaitReaders(c.ns.PID(), func(d time.Duration) bool { return wait.Sleep(ctx, d) })
 }
 
-// ChangedReads implements batch.Watcher.
+// ChangedReads implements carry.Watcher.
 func (c *carried) ChangedReads(ctx context.Context) []job.Note {
 	return undo.ChangedReads(ctx, c.files.Witness, c.changed)
 }
 
-// WatchLosses implements batch.LossWatcher.
+// WatchLosses implements carry.LossWatcher.
 func (c *carried) WatchLosses(ctx context.Context, report func(job.JournalLoss)) {
 	undo.WatchLosses(ctx, c.files.Witness, report)
 }
 
-// Signal implements batch.Program. Signals that a terminal sends go to the program's whole foreground
+// Signal implements carry.Program. Signals that a terminal sends go to the program's whole foreground
 // process group.
 func (c *carried) Signal(s unix.Signal) error {
 	to := c.pid
@@ -267,10 +267,10 @@ func (c *carried) Signal(s unix.Signal) error {
 	return signalAll([]int{to}, s)
 }
 
-// Asks implements batch.Program.
+// Asks implements carry.Program.
 func (c *carried) Asks() <-chan struct{} { return c.requests.Come() }
 
-// Catches implements batch.Program.
+// Catches implements carry.Program.
 func (c *carried) Catches(s unix.Signal) (bool, error) {
 	st, err := procfs.ReadStatus(c.pid)
 	if err != nil {
@@ -279,7 +279,7 @@ func (c *carried) Catches(s unix.Signal) (bool, error) {
 	return st.SigCgt&(1<<(uint(s)-1)) != 0, nil
 }
 
-// Close implements batch.Program. The pod is closed first: killed processes cannot finish exiting while
+// Close implements carry.Program. The pod is closed first: killed processes cannot finish exiting while
 // it traces them.
 func (c *carried) Close() error {
 	c.once.Do(func() {
@@ -290,11 +290,11 @@ func (c *carried) Close() error {
 	return c.closed
 }
 
-// Checkpoint implements batch.Program.
-func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last bool, h batch.Hooks) (batch.Saved, error) {
+// Checkpoint implements carry.Program.
+func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last bool, h carry.Hooks) (carry.Saved, error) {
 	epoch, err := images.Next()
 	if err != nil {
-		return batch.Saved{}, err
+		return carry.Saved{}, err
 	}
 	epoch = max(epoch, c.tried+1, c.newest+1) // one that failed or was removed has left nothing
 	begin, written := time.Now(), int64(0)
@@ -325,9 +325,9 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 	defer func() { c.tried = k.Epoch }()
 	if err := k.Take(ctx, c.pod, images, c.outsiders(), image.Options{Direct: true}); err != nil {
 		if err = images.ExplainFull(err, "--lam-dir"); k.Preflight && lasting(err) {
-			err = batch.PreflightError{Cause: err}
+			err = carry.PreflightError{Cause: err}
 		}
-		return batch.Saved{}, errors.Join(err, c.pod.Abandon(context.WithoutCancel(ctx), k.Epoch))
+		return carry.Saved{}, errors.Join(err, c.pod.Abandon(context.WithoutCancel(ctx), k.Epoch))
 	}
 	oldest := c.newest // two images are kept
 	if c.newest = k.Epoch; last {
@@ -336,7 +336,7 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 	if err := c.files.Drop(ctx, oldest); err != nil && !last { // with last, its init may be gone
 		stay = append(stay, "old journals of files stay: "+err.Error())
 	}
-	return batch.Saved{
+	return carry.Saved{
 		Notes: slices.Concat(stay, k.Notes, c.scratch.Warnings()), Epoch: k.Epoch, Stall: time.Duration(k.StallMS * float64(time.Millisecond)), Took: time.Since(begin), Bytes: k.Bytes, New: written,
 		Rebuilt: k.Rebuilt,
 	}, nil

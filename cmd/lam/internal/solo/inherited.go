@@ -8,14 +8,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
+	"github.com/lampause/lampause/cmd/lam/internal/streams"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/pause"
 )
 
 // inheritedExternals names the inherited descriptors for an image.
-func inheritedExternals(a *batch.Around) (list []pause.External, err error) {
+func inheritedExternals(a *carry.Around) (list []pause.External, err error) {
 	for _, num := range a.Inherited.Numbers() {
 		if !a.Inherited.IsExternal(num) {
 			continue
@@ -37,7 +37,7 @@ func inheritedExternals(a *batch.Around) (list []pause.External, err error) {
 }
 
 // extrasOf supplies the descriptors of this run to a restart.
-func extrasOf(a *batch.Around) *Extras {
+func extrasOf(a *carry.Around) *Extras {
 	e := &Extras{stdio: a.Stdio, words: map[string]string{}}
 	for num, f := range a.Inherited {
 		e.words[extraName(num)] = fmt.Sprint("&", f.Fd())

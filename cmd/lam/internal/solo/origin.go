@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/host"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
+	"github.com/lampause/lampause/cmd/lam/internal/host"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/host/statefile"
@@ -18,14 +18,14 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// The file in batch.Around.Step with the sandbox.Origin of a program.
+// The file in carry.Around.Step with the sandbox.Origin of a program.
 const (
 	originName                    = "node.json"
 	originFormat statefile.Format = 1
 )
 
 // firstSandbox records this node as the program's origin, and starts its namespaces.
-func firstSandbox(ctx context.Context, a *batch.Around) (*sandbox.Sandbox, error) {
+func firstSandbox(ctx context.Context, a *carry.Around) (*sandbox.Sandbox, error) {
 	o, err := sandbox.Here(ctx, os.Getenv("SLURMD_NODENAME"))
 	if err == nil {
 		err = originFormat.Save(filepath.Join(a.Step, originName), o)
@@ -39,7 +39,7 @@ func firstSandbox(ctx context.Context, a *batch.Around) (*sandbox.Sandbox, error
 // nextSandbox starts namespaces that look like those of the first run.
 //
 // Expected errors: statefile.ErrNewer; those of namespaceWith.
-func nextSandbox(ctx context.Context, a *batch.Around) (n *sandbox.Sandbox, notes []job.Note, err error) {
+func nextSandbox(ctx context.Context, a *carry.Around) (n *sandbox.Sandbox, notes []job.Note, err error) {
 	var o sandbox.Origin
 	spec, path, moved := sandboxFor(a), filepath.Join(a.Step, originName), false
 	switch err = originFormat.Load(path, &o); {
@@ -68,7 +68,7 @@ func nextSandbox(ctx context.Context, a *batch.Around) (n *sandbox.Sandbox, note
 	return n, notes, err
 }
 
-func sandboxFor(a *batch.Around) sandbox.Spec {
+func sandboxFor(a *carry.Around) sandbox.Spec {
 	spec := sandbox.Spec{Lasting: a.Script}
 	for _, m := range a.Covers {
 		spec.Covers = append(spec.Covers, sandbox.Bind(m))

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch/workspace"
+	"github.com/lampause/lampause/cmd/lam/internal/workspace"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/engine/undo"

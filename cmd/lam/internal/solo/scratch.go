@@ -3,14 +3,14 @@ package solo
 import (
 	"context"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/state/scratch"
 )
 
 // trackScratch returns the tracker of a batch program's node-local files.
-func trackScratch(files *undo.Driver, a *batch.Around) *scratch.Tracker {
+func trackScratch(files *undo.Driver, a *carry.Around) *scratch.Tracker {
 	t := &scratch.Tracker{Scope: a.Scratch, Owner: a.Step, Exempt: a.Files.Exempt, Journal: files}
 	for _, d := range a.Moved {
 		t.Staged = append(t.Staged, d.Old)
@@ -18,12 +18,12 @@ func trackScratch(files *undo.Driver, a *batch.Around) *scratch.Tracker {
 	return t
 }
 
-// UnsavedScratch implements batch.Scratcher.
+// UnsavedScratch implements carry.Scratcher.
 func (c *carried) UnsavedScratch(ctx context.Context) (int64, error) {
 	return c.scratch.Unsaved(ctx, c.files.Root)
 }
 
-// CreatedScratch implements batch.Scratcher.
+// CreatedScratch implements carry.Scratcher.
 func (c *carried) CreatedScratch(ctx context.Context) ([]string, error) {
 	return c.files.CreatedScratch(ctx)
 }

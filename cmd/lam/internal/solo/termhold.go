@@ -23,7 +23,7 @@ type termHold struct {
 // the script and its steps at the same moment.
 const termPatience = 2 * time.Second
 
-// HoldTerm is a batch.Config.HoldTerm. It does nothing for a shell that cannot be traced.
+// HoldTerm is a carry.Config.HoldTerm. It does nothing for a shell that cannot be traced.
 func HoldTerm(shells []int, ending func() bool) (release func()) {
 	stop, ready, done := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	go func() {

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/check/progtest"
@@ -28,7 +28,7 @@ func TestJournalVersion(t *testing.T) {
 	n, err := StartNamespace(t.Context(), sandbox.Spec{})
 	formattest.Must(t, err)
 	defer func() { _ = n.Close() }()
-	_, _, err = rollBackFiles(t.Context(), n, 2, batch.Around{Files: files})
+	_, _, err = rollBackFiles(t.Context(), n, 2, carry.Around{Files: files})
 	formattest.Names(t, err, place)
 	if after := progtest.Tree(t, top); after != before {
 		t.Errorf("changed:%s", progtest.Difference(before, after))

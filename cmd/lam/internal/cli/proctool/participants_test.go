@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
-	"github.com/lampause/lampause/cmd/lam/internal/batch/streams"
+	"github.com/lampause/lampause/cmd/lam/internal/carry"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
+	"github.com/lampause/lampause/cmd/lam/internal/streams"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/engine/sandbox"
@@ -292,12 +292,12 @@ func TestAsks(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = null.Close() }()
-	around := batch.Around{Stdio: streams.Stdio{null, null, null}, Temp: t.TempDir(), Step: dir}
+	around := carry.Around{Stdio: streams.Stdio{null, null, null}, Temp: t.TempDir(), Step: dir}
 	p, err := solo.Engine{}.Start(t.Context(), job.Program{Argv: []string{build(t, "asks")}, Env: os.Environ(), Dir: dir}, around)
 	if err != nil {
 		t.Fatal(err)
 	}
-	hooks := batch.Hooks{Standing: func(string) error { return nil }, Written: func(job.Epoch, int64) error { return nil }}
+	hooks := carry.Hooks{Standing: func(string) error { return nil }, Written: func(job.Epoch, int64) error { return nil }}
 	for range 3 {
 		<-p.Asks()
 		s, err := p.Checkpoint(t.Context(), images, true, hooks)

@@ -1,0 +1,67 @@
+package carry_test
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+
+	"github.com/lampause/lampause/internal/check/tier"
+)
+
+// TestResumedByHand repeats a command outside of any job, as people do.
+func TestResumedByHand(t *testing.T) {
+	tier.Engine(t)
+	bin := t.TempDir()
+	install(t, bin)
+	const prelude = `mkdir job; cd job; export G=$PWD/../gate
+job='echo "first $RUN"; echo own >state; : >$G.waits; until [ -e $G ]; do sleep 0.05; done; . $G; echo second'
+run() { lam batch --files-exempt 'gate*' "$@" bash -c "$job"; }
+await() { until eval "$1"; do sleep 0.05; done; }
+crash() { echo "$1; : >$G.done; sleep 60" >$G; eval "lam batch --files-exempt 'gate*' bash -c \"\$job\" $2 &"; await '[ -e $G.done ]'; sleep 1; kill -9 $!; wait; sleep 1; echo "$1" >$G; }
+tidied() { RUN=1 lam batch --lam-interval 1s --files-exempt 'gate*' bash -c "$job" & await '[ -e $G.waits ] && ls .lam/*/*/*/COMMITTED >&2'; rm -rf .lam; kill $!; wait; }
+store() { RUN=1 $1 lam batch --files-exempt 'gate*' bash -c "$job" & await '[ -e $G.waits ]'; kill $!; wait; }
+`
+	for name, c := range map[string][2]string{
+		"detached first":        {`store setsid >out; : >$G; run >out; cat out`, "first 1\nsecond\n"},
+		"into a pipe":           {`store setsid >out; : >$G; run | cat`, "first 1\nsecond\n"},
+		"refused":               {`store >out; echo mine >state; run >out; echo $?; cat out`, "65\nfirst 1\n"},
+		"after a kill":          {`store >out; echo 'sh -c "kill -9 \$\$" || exit' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "137\nfirst 1\nsecond\n"},
+		"after a failure":       {`store >out; echo 'exit 3' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "3\nfirst 3\nsecond\n"},
+		"at its limit":          {`RUN=1 run --lam-max-time 2s >out; echo $?; : >$G; run --lam-max-time 1m >out; cat out`, "75\nfirst 1\nsecond\n"},
+		"removed while stored":  {`store >out; rm -r .lam; : >$G; run; echo $?; run; echo $?; RUN=2 run --start-afresh; RUN=3 run`, "65\n65\nfirst 2\nsecond\nfirst 3\nsecond\n"},
+		"git clean":             {`git init -q ..; store >out; git -C .. clean -qxfd -e state -e err; : >$G; run; echo $?; RUN=2 run --start-afresh`, "65\nfirst 2\nsecond\n"},
+		"images removed":        {`store >out; rm -r .lam/*/*/[0-9]*; : >$G; run; echo $?; RUN=2 run --start-afresh; echo $?`, "65\nfirst 2\nsecond\n0\n"},
+		"cleaned":               {`store >out; lam clean --remove --ended no-job >&2; : >$G; RUN=2 run`, "first 2\nsecond\n"},
+		"removed while running": {`tidied >out; : >$G; run >out; cat out`, "first 1\nsecond\n"},
+		"removed beside a pipe": {`tidied | cat >/dev/null; : >$G; run | cat`, "first 1\nsecond\n"},
+		"looks around":          {`lam batch find . -mindepth 2; echo $?`, "0\n"},
+		"without its own TMPDIR": {`mkdir ../4711; export PBS_JOBID=4711; job='echo >$TMPDIR/own; '$job
+TMPDIR=${PWD%/*}/4711 RUN=1 setsid bash -c 'lam batch --files-exempt "gate*" bash -c "$0" & echo $! >$G.pid; wait' "$job" >out &
+await '[ -e $G.waits ]'; kill $(cat $G.pid); await 'grep -q "submit it again" ../err'; kill $!; wait; rm -r ../4711
+echo 'ls $TMPDIR | grep -v lam-' >$G; unset TMPDIR; setsid lam batch --files-exempt 'gate*' bash -c "$job" >out; cat out`, "first 1\nown\nsecond\n"},
+		"like a message":       {`store >>out; crash 'cat out out >/dev/null; echo lam: 0.4' '>>out'; run >>out; echo $?; cat out`, "0\nfirst 1\nlam: 0.4\nsecond\n"},
+		"log emptied":          {`store >>out; crash 'cp out saved; : >out' '>>out'; run >>out; echo $?; cat saved`, "0\nfirst 1\n"},
+		"older log emptied":    {`echo old >out; store >>out; crash 'cp out saved; : >out' '>>out'; run >>out; echo $?; cat saved`, "65\nold\nfirst 1\n"},
+		"renamed log replaced": {`store >out; crash 'mv out final' '>out'; echo mine >final; run >out; cat final; grep -rh mine .lampause.aside-*`, "first 1\nsecond\nmine\n"},
+		"renamed beside a pipe": {`job='mv out final; test -f /dev/stdout || exit; '$job; { RUN=1 lam batch --lam-max-time 2s --files-exempt 'gate*' bash -c "$job" 2>&1 >out
+: >$G; lam batch bash -c "$job" 2>&1 >out; } | cat >&2; cat final; ls`, "first 1\nsecond\nfinal\nstate\n"},
+		"appended by a reader": {`store >out; : >$G; run | tee -a out >/dev/null; cat out`, "first 1\nsecond\n"},
+		"in a repository":      {`git init -q ..; store >out; git status --porcelain -uall`, "?? err\n?? gate.waits\n?? job/out\n?? job/state\n"},
+		"input killed with it": {`line='(until [ -e $G ]; do sleep 0.05; done; echo late) | lam batch sh -c ": >waits; cat; until [ -e $G ]; do sleep 0.05; done"'
+setsid bash -c "trap : TERM; $line" >out & await '[ -e waits ]'; kill -- -$!; wait; : >$G; bash -c "$line" >out; cat out`, "late\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			cmd := exec.CommandContext(ctx, "bash", "-c", "PATH=$0:$PATH; exec 2>err; "+prelude+c[0], bin)
+			cmd.Env = append(os.Environ(), "LAM_BATCH_INDEX="+t.TempDir())
+			cmd.Dir, cmd.WaitDelay = t.TempDir(), time.Second
+			if out, err := cmd.Output(); err != nil || string(out) != c[1] {
+				said, _ := os.ReadFile(cmd.Dir + "/err")
+				t.Errorf("%q, want %q: %v\n%s", out, c[1], err, said)
+			}
+		})
+	}
+}
