@@ -11,8 +11,8 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/cmd/lam/internal/cli"
-	"github.com/lampause/lampause/cmd/lam/internal/step"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/lamdmain"
 )
@@ -21,8 +21,8 @@ func main() { os.Exit(run()) }
 
 func run() int {
 	kernel.TrimProgramLater()
-	if step.Handles(os.Args) {
-		return step.Main(context.Background(), os.Args)
+	if exit, ran := (batch.Product{}).RunStandIn(context.Background(), os.Args); ran {
+		return exit
 	}
 	if lamdmain.Handles(os.Args) {
 		return lamdmain.Main(context.Background(), os.Args)

@@ -1,6 +1,6 @@
 // Package cli is the command line of lam: the root command and the commands
-// of a cluster's life. One App is made per invocation; nothing in the package
-// is global, and nothing but the streams of the App is written to.
+// of a cluster's life. Package batch adds those for batch jobs. One App is made per invocation;
+// nothing in the package is global, and nothing but the streams of the App is written to.
 //
 // To add a command, write newX(a *App) *cobra.Command in a file of its own and
 // add it to the list in newRoot. A command returns its error; Run prints it as

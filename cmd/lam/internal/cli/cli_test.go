@@ -5,15 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/spf13/pflag"
-
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/config"
 	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/paths"
@@ -155,17 +151,4 @@ func TestDirArg(t *testing.T) {
 			t.Errorf("%q: %q epoch %d, %v", text, dir, epoch, err)
 		}
 	}
-}
-
-// The variables of lam srun and lam batch are derived from their flags, so no search of the source finds them.
-func TestBatchFlagsHaveKeys(t *testing.T) {
-	forOneRun := []string{"lam-name", libraryFlag, "keep-changed", "set-aside-changed", "start-afresh"}
-	check := func(f *pflag.Flag) {
-		key := strings.ToLower(strings.TrimPrefix(presetKey(f), "LAM_"))
-		if want := !f.Hidden && !slices.Contains(forOneRun, f.Name); slices.Contains(config.Keys(), key) != want {
-			t.Errorf("--%s: %s in config.Keys: %v, want %v", f.Name, key, !want, want)
-		}
-	}
-	newSrun(&App{}).Flags().VisitAll(check)
-	newBatch(&App{}).Flags().VisitAll(check)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/internal/doctor/selftest"
@@ -101,7 +102,7 @@ func newDoctor(a *App) *cobra.Command {
 			case "":
 				return a.examineHere(cmd.Context(), c, on, quick, wait)
 			case stageSelfTest:
-				return selftest.Serve(cmd.Context(), selftest.Config{Lam: c.Stage(stage)[0], Limit: wait, Launcher: a.allocation().Launcher}, a.Stdin, a.Stdout)
+				return selftest.Serve(cmd.Context(), selftest.Config{Lam: c.Stage(stage)[0], Limit: wait, Launcher: batch.Product{}.Allocation(&a.Invocation).Launcher}, a.Stdin, a.Stdout)
 			}
 			return c.RunStage(cmd.Context(), stage, a.Stdin, a.Stdout)
 		},
@@ -144,7 +145,7 @@ func fabricToNeighbor(ctx context.Context, a *App, on hostFlags) (all []doctor.R
 		return []doctor.Result{{Check: doctor.CheckFabricHosts, Status: status, Detail: fmt.Sprint("not tried: ", why)}}
 	}
 	here, names := a.Env.Get("SLURMD_NODENAME"), []string(nil)
-	nodes, launcher := a.allocation().Nodes()
+	nodes, launcher := batch.Product{}.Allocation(&a.Invocation).Nodes()
 	for _, n := range nodes {
 		names = append(names, n.Host)
 	}

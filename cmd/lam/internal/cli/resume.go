@@ -1,17 +1,12 @@
 package cli
 
 import (
-	"path/filepath"
-	"regexp"
 	"slices"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
-	"github.com/lampause/lampause/cmd/lam/internal/catalog"
-	"github.com/lampause/lampause/cmd/lam/internal/script"
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/cmdline/progress"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 )
@@ -39,32 +34,9 @@ func newResume(a *App) *cobra.Command {
 			if slices.Contains(args, "-h") || slices.Contains(args, "--help") {
 				return cmd.Help()
 			}
-			var o batchOptions
-			own, ctx := o.scriptFlags(), cmd.Context()
-			siteFlag := func(name, _ string) bool { return script.SiteFlag(ctx, name, "-") }
-			c, err := script.Parse(args, own, siteFlag)
-			if err != nil || len(c.Script) == 0 {
-				return cmdline.Usage("missing JOB: lam resume JOB [OPTIONS]")
-			}
-			word := c.Script[0]
-			if c, err = script.Parse(slices.Concat(args[:len(args)-len(c.Script)], c.Script[1:]), own, siteFlag); err == nil {
-				err = own.Parse(c.Own)
-			}
-			if err != nil {
-				return cmdline.FlagError(cmd, err)
-			}
-			s := findBatch(a, o.dir)
-			jobs, err := batchNamed(ctx, a, s, word)
-			if err != nil {
-				return err
-			}
-			if len(jobs) == 0 {
+			return batch.Product{}.Jobs(&a.Invocation, a.clusterMayHave).Resume(cmd, args, func(word string) error {
 				return orNoBatchJob(word, resumeSuspended(cmd, a, word, args))
-			}
-			if len(jobs) > 1 {
-				return cmdline.Usage("job %s is an array: name one task, such as %s (`lam job %[1]s` lists them)", word, jobs[len(jobs)-1].ID)
-			}
-			return resumeBatch(cmd, a, s, jobs[0], &o, c)
+			})
 		},
 	}
 }
@@ -73,7 +45,7 @@ func newResume(a *App) *cobra.Command {
 func resumeSuspended(cmd *cobra.Command, a *App, word string, args []string) error {
 	return a.withJob(word, func(c *control.Client, id job.ID) error {
 		if err := cmd.Flags().Parse(args); err != nil {
-			if !clusterMayHave(cmd.Context(), a, id) {
+			if !a.clusterMayHave(cmd.Context(), id) {
 				return cmdline.Usage("%s", cmdline.NoBatchJob(word))
 			}
 			return cmdline.FlagError(cmd, err)
@@ -89,51 +61,4 @@ func resumeSuspended(cmd *cobra.Command, a *App, word string, args []string) err
 		}
 		return nil
 	})
-}
-
-// resumeBatch submits a batch job again, with the options of c. given has lam's part of them.
-func resumeBatch(cmd *cobra.Command, a *App, s *catalog.Survey, j *catalog.Job, given *batchOptions, c script.Command) error {
-	sub := &script.Submission{Command: c, Stdout: a.Stdout, Stderr: a.Stderr, Warn: func(text string) { a.Note("%s", text) }}
-	r, err := j.Request(sub.Warn)
-	if err != nil {
-		return cmdline.Usage("cannot resume %s: %v", j.ID, err)
-	}
-	if given.afresh || given.onConflict != job.ConflictRefuse {
-		r.Flags, r.Env = slices.DeleteFunc(r.Flags, conflictChoice.MatchString), slices.DeleteFunc(r.Env, conflictChoice.MatchString)
-	}
-	var o batchOptions
-	if err := a.parseScriptFlags(cmd, &o, o.scriptFlags(), slices.Concat(r.Flags, c.Own)); err != nil {
-		return err
-	}
-	if dir := filepath.Dir(j.Dir); !filepath.IsAbs(o.dir) || cmdline.ResolvePath(o.dir) != dir { // else the job keeps the path that it knows
-		if err := o.flags.Set("lam-dir", dir); err != nil {
-			return err
-		}
-	}
-	if o.spares > 0 {
-		sub.Options = append([]string{"--no-kill"}, sub.Options...)
-	}
-	if r.Flags = o.args(); r.Plain {
-		r.Variables = asPresets(&o)
-	}
-	sub.Accepted = func(id, _ string) {
-		if c := j.Checkpoint; c != nil && !o.quiet && progress.On(a.Stderr, "any") != nil {
-			a.Note("job %s will continue job %s from checkpoint %d, taken %s ago; `lam job %[1]s` shows it", id, j.ID, c.Epoch, spanText(c.Age))
-		}
-	}
-	return passExit(s.Resume(cmd.Context(), j, r, sub))
-}
-
-// conflictChoice matches the flags and variables that exclude each other.
-var conflictChoice = regexp.MustCompile(`(?i)^(--|LAM_BATCH_)(start.afresh|keep.changed|set.aside.changed)\b`)
-
-// asPresets returns options as variables, for a script that calls lam itself. It knows its directory.
-func asPresets(o *batchOptions) (variables []string) {
-	_ = o.flags.ParseAll(o.args(), func(f *pflag.Flag, value string) error { //nolint:errcheck // they have been parsed
-		if f.Name != "lam-dir" {
-			variables = append(variables, presetKey(f)+"="+value)
-		}
-		return nil
-	})
-	return variables
 }

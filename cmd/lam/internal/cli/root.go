@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/cmd/lam/internal/cli/proctool"
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/usertext/nearest"
 )
@@ -51,19 +51,15 @@ func newRoot(a *App) *cobra.Command {
 	root.CompletionOptions.DisableDefaultCmd = true
 	group := func(title string, commands ...*cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: title, Title: "Commands " + title + ":"})
-		for _, c := range commands {
-			c.GroupID = title
-			root.AddCommand(c)
-		}
+		root.AddCommand(cmdline.SetGroup(title, commands...)...)
 	}
-	group("that run a program", newSbatch(a), newProtect(a), newRun(a), newSrun(a), newBatch(a), proctool.Command())
-	group("that show jobs", newJobs(a), newJob(a), newAttach(a), newEvents(a), newWeb(a), newAside(a))
-	group("that control a job", newCheckpoint(a), newRestart(a), newSuspend(a), newResume(a), newVacate(a), newKill(a), newClean(a))
-	group("for a cluster", newBoot(a), newHalt(a), newNodes(a), newSpares(a), newGrow(a), newShrink(a), newDrain(a))
-	group("that try lampause", newDoctor(a), newDemo(a), newBench(a), newFail(a), newRevive(a))
-	root.AddCommand(newVersion(a), newCompletion(a), newHeir(a), newPrivate(a))
-	root.AddCommand(newScriptHelpers()...)
-	root.AddCommand(newFollowStops())
+	group(cmdline.GroupRun, newRun(a))
+	group(cmdline.GroupShow, newJobs(a), newJob(a), newAttach(a), newEvents(a), newWeb(a), newAside(a))
+	group(cmdline.GroupControl, newCheckpoint(a), newRestart(a), newSuspend(a), newResume(a), newVacate(a), newKill(a))
+	group(cmdline.GroupCluster, newBoot(a), newHalt(a), newNodes(a), newSpares(a), newGrow(a), newShrink(a), newDrain(a))
+	group(cmdline.GroupTry, newDoctor(a), newDemo(a), newBench(a), newFail(a), newRevive(a))
+	root.AddCommand(newVersion(a), newCompletion(a), newPrivate(a))
+	root.AddCommand(batch.Product{}.Commands(&a.Invocation)...)
 	return root
 }
 

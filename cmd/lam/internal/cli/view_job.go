@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/cmdline"
@@ -46,20 +47,16 @@ func newJob(a *App) *cobra.Command {
 			return exactly("JOB")(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			batchJobs := batch.Product{}.Jobs(&a.Invocation, a.clusterMayHave)
 			if len(args) == 0 {
-				return a.showStored(dir)
+				return batchJobs.ShowStored(dir)
 			}
 			only := ""
 			if cmd.Flags().Changed("lam-dir") {
 				only = dir
 			}
-			switch jobs, err := batchNamed(cmd.Context(), a, findBatch(a, only), args[0]); {
-			case err != nil:
+			if found, err := batchJobs.Describe(cmd.Context(), args[0], only); found || err != nil {
 				return err
-			case len(jobs) == 1:
-				return describeBatchJob(a, jobs[0])
-			case len(jobs) > 1:
-				return showBatchJobs(a, jobs)
 			}
 			return a.withJob(args[0], func(c *control.Client, id job.ID) error {
 				d, err := c.Job(cmd.Context(), id)

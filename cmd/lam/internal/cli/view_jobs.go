@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/cmd/lam/internal/catalog"
+	"github.com/lampause/lampause/cmd/lam/internal/batch"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
@@ -39,6 +39,12 @@ Columns:
 // batchEvery is how often a watched listing asks Slurm again.
 const batchEvery = 15 * time.Second
 
+// batchList is the batch jobs that a listing has found.
+type batchList struct {
+	count int
+	show  func(*cmdline.Output) error
+}
+
 func newJobs(a *App) *cobra.Command {
 	var watch, onlyBatch bool
 	var dir string
@@ -52,20 +58,20 @@ func newJobs(a *App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var found []*catalog.Job
+			var found batchList
 			var asked time.Time
-			batch := func() []*catalog.Job {
+			batchJobs := func() batchList {
 				if time.Since(asked) > batchEvery {
-					s := findBatch(a, dir)
-					found, asked = s.Inspect(cmd.Context(), s.Jobs), time.Now()
+					found.count, found.show = batch.Product{}.Jobs(&a.Invocation, a.clusterMayHave).List(cmd.Context(), dir)
+					asked = time.Now()
 				}
 				return found
 			}
 			return a.list(cmd.Context(), watch, func(a *App) error {
 				if onlyBatch || dir != "" {
-					return showBatchJobs(a, batch())
+					return batchJobs().show(&a.Output)
 				}
-				return showAllJobs(cmd.Context(), a, c, batch)
+				return showAllJobs(cmd.Context(), a, c, batchJobs)
 			})
 		},
 	}
@@ -76,11 +82,11 @@ func newJobs(a *App) *cobra.Command {
 }
 
 // showAllJobs prints the jobs of the cluster, and then the batch jobs. JSON has one kind only.
-func showAllJobs(ctx context.Context, a *App, c *control.Client, batch func() []*catalog.Job) error {
+func showAllJobs(ctx context.Context, a *App, c *control.Client, batchJobs func() batchList) error {
 	jobs, err := c.Jobs(ctx)
 	switch {
-	case noCluster(err) && len(batch()) > 0:
-		return showBatchJobs(a, batch())
+	case noCluster(err) && batchJobs().count > 0:
+		return batchJobs().show(&a.Output)
 	case errors.Is(err, control.ErrNoDaemon):
 		return fmt.Errorf("%w; no batch job is known either", err)
 	case err != nil:
@@ -89,10 +95,10 @@ func showAllJobs(ctx context.Context, a *App, c *control.Client, batch func() []
 		jobs = append(jobs, a.storedJobs(ctx, c)...)
 		slices.SortFunc(jobs, func(x, y control.Job) int { return cmp.Compare(x.Job, y.Job) })
 	}
-	if err := a.showJobs(jobs); err != nil || a.Format == cmdline.FormatJSON || len(batch()) == 0 {
+	if err := a.showJobs(jobs); err != nil || a.Format == cmdline.FormatJSON || batchJobs().count == 0 {
 		return err
 	}
-	return cmp.Or(a.Say(""), showBatchJobs(a, batch()))
+	return cmp.Or(a.Say(""), batchJobs().show(&a.Output))
 }
 
 // storedJobs returns the jobs of earlier clusters. A failure is only noted, as the others can still be shown.

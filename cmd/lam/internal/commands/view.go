@@ -1,4 +1,4 @@
-package cli
+package commands
 
 import (
 	"cmp"
@@ -14,7 +14,7 @@ import (
 )
 
 // showBatchJobs prints a list of batch jobs.
-func showBatchJobs(a *App, jobs []*catalog.Job) error {
+func showBatchJobs(out *cmdline.Output, jobs []*catalog.Job) error {
 	header := []string{"BATCH-JOB", "NAME", "STATE", "PROTECTED", "AGE", "SIZE", "RUNS", "COMPUTED", "COST", "ON-DISK", "EXIT", "NOTE"}
 	count := map[string]int{}
 	for _, j := range jobs {
@@ -23,7 +23,7 @@ func showBatchJobs(a *App, jobs []*catalog.Job) error {
 	rows := make([][]string, 0, len(jobs))
 	for _, j := range jobs {
 		id, protected, age, size, notes := j.ID, "", "", "", j.Notes
-		if count[id] > 1 || a.Format == cmdline.FormatWide {
+		if count[id] > 1 || out.Format == cmdline.FormatWide {
 			id = j.Job
 		}
 		if c := j.Checkpoint; c != nil {
@@ -42,18 +42,18 @@ func showBatchJobs(a *App, jobs []*catalog.Job) error {
 			job.SizeText(j.Bytes), cmdline.ExitText(j.ExitCode), note,
 		})
 	}
-	return a.Emit(jobs, header, rows)
+	return out.Emit(jobs, header, rows)
 }
 
 // describeBatchJob prints all that is known of a batch job.
-func describeBatchJob(a *App, j *catalog.Job) error {
-	if a.Format == cmdline.FormatJSON {
-		return a.EmitJSON(j)
+func describeBatchJob(out *cmdline.Output, j *catalog.Job) error {
+	if out.Format == cmdline.FormatJSON {
+		return out.EmitJSON(j)
 	}
-	err := a.Say("Batch job %s", usertext.Printable(fmt.Sprintf("%s: %s (%s)", j.ID, j.Name, j.Job)))
+	err := out.Say("Batch job %s", usertext.Printable(fmt.Sprintf("%s: %s (%s)", j.ID, j.Name, j.Job)))
 	for _, fact := range batchFacts(j) {
 		for text := range strings.Lines(fact[1]) {
-			err = cmp.Or(err, a.Say("  %-10s  %s", fact[0], usertext.Printable(strings.TrimSuffix(text, "\n"))))
+			err = cmp.Or(err, out.Say("  %-10s  %s", fact[0], usertext.Printable(strings.TrimSuffix(text, "\n"))))
 			fact[0] = ""
 		}
 	}
@@ -66,10 +66,10 @@ func describeBatchJob(a *App, j *catalog.Job) error {
 		rows = append(rows, []string{r.Began.Local().Format(time.DateTime), r.Node, cmdline.EpochText(r.From), spanText(r.Took), spanText(r.Cost), note})
 	}
 	if len(rows) > 0 {
-		err = cmp.Or(err, a.Say("\nRuns"), a.EmitTable([]string{"BEGAN", "NODE", "FROM", "TOOK", "COST", "NOTE"}, rows))
+		err = cmp.Or(err, out.Say("\nRuns"), out.EmitTable([]string{"BEGAN", "NODE", "FROM", "TOOK", "COST", "NOTE"}, rows))
 	}
 	if len(j.SetAside) > 0 {
-		err = cmp.Or(err, a.Say("\n%s", cmdline.AsideTitle), a.EmitTable(cmdline.AsideHeader(), cmdline.AsideRows(j.SetAside)))
+		err = cmp.Or(err, out.Say("\n%s", cmdline.AsideTitle), out.EmitTable(cmdline.AsideHeader(), cmdline.AsideRows(j.SetAside)))
 	}
 	return err
 }

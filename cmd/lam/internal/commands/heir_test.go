@@ -1,7 +1,8 @@
-package cli
+package commands
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -11,7 +12,9 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/ledger"
 	"github.com/lampause/lampause/internal/check/controltest"
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 )
 
@@ -108,16 +111,22 @@ func TestHeir(t *testing.T) {
 				defer ledger.Attended(step + ".2")()
 			}
 			t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-			a, _, _ := testApp(map[string]string{
+			env := map[string]string{
 				"LAM_RUNTIME_DIR": runtime, "LAM_STATE_DIR": runtime, "SLURM_SUBMIT_DIR": submitted,
 				"SLURM_JOB_ID": "100", "SLURM_ARRAY_JOB_ID": "100", "SLURM_ARRAY_TASK_ID": "7",
+			}
+			heir := newHeir(&cmdline.Invocation{
+				Stdin:    strings.NewReader(""),
+				Output:   cmdline.Output{Stdout: io.Discard, Stderr: io.Discard},
+				Settings: cmdline.Settings{Env: paths.Env{Get: func(key string) string { return env[key] }, UID: 1500, Temp: "/nonexistent"}},
 			})
-			code := a.Run(t.Context(), []string{"heir", "n1", "/nonexistent/out.lam", "/nonexistent/slurm.out", step})
+			heir.SetContext(t.Context())
+			err := heir.RunE(heir, []string{"n1", "/nonexistent/out.lam", "/nonexistent/slurm.out", step})
 			said, _ := os.ReadFile(filepath.Join(submitted, "slurm.out"))
 			cancelled, _ := os.ReadFile(bin + "/cancelled")
 			requeued, _ := os.ReadFile(bin + "/requeued")
-			if c.ends != (code == 0) || c.ends != halted.Load() || (c.ends && !c.stored && !c.held) != (string(cancelled) == "100_7\n") || c.stored != (string(requeued) == "100_7\n") {
-				t.Errorf("exit code %d, halted %v, cancelled %q, requeued %q: %s", code, halted.Load(), cancelled, requeued, said)
+			if c.ends != (err == nil) || c.ends != halted.Load() || (c.ends && !c.stored && !c.held) != (string(cancelled) == "100_7\n") || c.stored != (string(requeued) == "100_7\n") {
+				t.Errorf("error %v, halted %v, cancelled %q, requeued %q: %s", err, halted.Load(), cancelled, requeued, said)
 			}
 			if out, err := os.ReadFile(filepath.Join(submitted, "out.lam")); !c.lost && string(out) != "42\n" {
 				t.Errorf("output %q: %v", out, err)

@@ -1,4 +1,4 @@
-package cli
+package commands
 
 import (
 	"errors"
@@ -18,11 +18,11 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// showStored lists the programs of batch jobs that are stored in dir.
-func (a *App) showStored(dir string) error {
+// ShowStored lists the programs of batch jobs that are stored in dir.
+func (b Jobs) ShowStored(dir string) error {
 	items, err := aside.Find(cmdline.ResolvePath(".")) // also of programs that have left no record
 	if err != nil {
-		a.Note("cannot list what was set aside: %v", err)
+		b.in.Note("cannot list what was set aside: %v", err)
 	}
 	if _, err := os.Stat(dir); err != nil && len(items) == 0 {
 		return cmdline.Usage("missing JOB, and no batch job has stored anything in %s (--lam-dir); lam jobs lists those of all directories", dir)
@@ -47,11 +47,11 @@ func (a *App) showStored(dir string) error {
 			job.SizeText(s.Bytes), s.Dir, strings.Join(s.Program.Argv, " "),
 		})
 	}
-	err = a.Emit(list, []string{"JOB", "STATE", "RUNS", "NODE", "RAN", "EPOCH", "ON-DISK", "DIR", "COMMAND"}, rows)
-	if err != nil || len(items) == 0 || a.Format == cmdline.FormatJSON {
+	err = b.in.Emit(list, []string{"JOB", "STATE", "RUNS", "NODE", "RAN", "EPOCH", "ON-DISK", "DIR", "COMMAND"}, rows)
+	if err != nil || len(items) == 0 || b.in.Format == cmdline.FormatJSON {
 		return err
 	}
-	return errors.Join(a.Say("\n%s", cmdline.AsideTitle), a.EmitTable(cmdline.AsideHeader(), cmdline.AsideRows(items)))
+	return errors.Join(b.in.Say("\n%s", cmdline.AsideTitle), b.in.EmitTable(cmdline.AsideHeader(), cmdline.AsideRows(items)))
 }
 
 // statusText is how a program ended, as a shell reports it.

@@ -1,11 +1,9 @@
-package cli
+package commands
 
 import (
 	"errors"
 
 	"github.com/spf13/pflag"
-
-	"github.com/lampause/lampause/internal/cmdline/fileflags"
 )
 
 // promotion is a value of mpirun's --promotion; "" leaves the choice to mpirun.
@@ -29,21 +27,3 @@ func (p *promotion) String() string { return string(*p) }
 
 // Type implements pflag.Value.
 func (p *promotion) Type() string { return "auto|all|off" }
-
-// mpirunFlags returns the options of mpirun for a program on several nodes.
-func (o *batchOptions) mpirunFlags() []string {
-	flags := fileflags.ScopeArgs(o.scope)
-	if o.files != "" {
-		flags = append(flags, "--files="+string(o.files))
-	}
-	if o.promotion != "" {
-		flags = append(flags, "--promotion="+string(o.promotion))
-	}
-	if o.fabric != "" {
-		flags = append(flags, "--fabric="+string(o.fabric))
-	}
-	if o.mpiLibrary != "" {
-		flags = append(flags, "--mpi-library="+string(o.mpiLibrary))
-	}
-	return flags
-}

@@ -1,4 +1,4 @@
-package cli
+package commands
 
 import (
 	"cmp"
@@ -21,19 +21,19 @@ import (
 
 // exitJob ends a run whose program is stored, where the batch system waits for the job to exit. A script
 // around this process must run neither its next line nor its traps.
-func (a *App) exitJob(ctx context.Context, rules system.Rules, code int) error {
-	code = cmp.Or(rules.ExitCode, code)
-	callers := rules.Callers()
+func (r *runner) exitJob(ctx context.Context, code int) error {
+	code = cmp.Or(r.rules.ExitCode, code)
+	callers := r.rules.Callers()
 	if len(callers) == 0 {
 		return cmdline.Ended(code)
 	}
-	if memory, err := os.Open(procfs.Path(rules.Leader, "mem")); err == nil { // it takes the same right as tracing
+	if memory, err := os.Open(procfs.Path(r.rules.Leader, "mem")); err == nil { // it takes the same right as tracing
 		memory.Close()
-	} else if rules.ExitCode != 0 {
+	} else if r.rules.ExitCode != 0 {
 		if !slices.ContainsFunc(callers, func(pid int) bool { return !passesStatus(shell.Text(pid)) }) {
 			return cmdline.Ended(code)
 		}
-		a.Note(`cannot make the script exit with %d, so the job is not run again: %v. Append "|| exit" to the calls of lam batch, `+
+		r.Note(`cannot make the script exit with %d, so the job is not run again: %v. Append "|| exit" to the calls of lam batch, `+
 			`and resume with LAM_BATCH_JOB set to the name that lam job lists`, code, err)
 	}
 	slices.Reverse(callers)
@@ -69,16 +69,16 @@ func newFollowStops() *cobra.Command {
 }
 
 // restoreOutput refills the job's output, which the batch system has emptied, if a run fails before carry.Run.
-func (a *App) restoreOutput(ctx context.Context, o *batchOptions, failure error) {
-	s, ok := system.NewSlurm(a.Env.Get)
-	if failure == nil || o.carried || !ok || !o.isJob() || !system.Continues(a.Env.Get) {
+func (r *runner) restoreOutput(ctx context.Context, failure error) {
+	s, ok := system.NewSlurm(r.Env.Get)
+	if failure == nil || r.carried || !ok || !r.isJob() || !system.Continues(r.Env.Get) {
 		return
 	}
-	dir, _ := o.directory(s, ".") // then nothing is found
+	dir, _ := r.directory(s, ".") // then nothing is found
 	if err := carry.RestoreOutput(ctx, carry.Config{
-		System: s, Dir: dir, Script: o.script, Stdio: streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, Outputs: system.ScriptOutputs(a.Env.Get),
-		Say: func(text string) { a.Note("%s", text) },
+		System: s, Dir: dir, Script: r.script, Stdio: streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, Outputs: system.ScriptOutputs(r.Env.Get),
+		Say: func(text string) { r.Note("%s", text) },
 	}); err != nil {
-		a.Note("the output of earlier runs comes back when the job resumes: %v", err)
+		r.Note("the output of earlier runs comes back when the job resumes: %v", err)
 	}
 }

@@ -1,4 +1,4 @@
-package cli
+package commands
 
 import (
 	"cmp"
@@ -19,7 +19,6 @@ import (
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/hosts"
 )
 
 const protectLong = `Protect a batch script as lam sbatch does, when a workflow tool calls sbatch itself. Make
@@ -34,45 +33,9 @@ run again in every run of the job. In any language, the #! line can do the same:
 
 The default interpreter is bash. See docs/slurm.md.`
 
-// scriptFlags returns the flags of sbatch and protect.
-func (o *batchOptions) scriptFlags() *pflag.FlagSet {
-	f := pflag.NewFlagSet("lam", pflag.ContinueOnError)
-	f.SetInterspersed(false)
-	f.Usage = func() {}
-	o.common(f)
-	o.flags = f
-	_ = f.MarkHidden("lam-name") // the flag exists
-	f.IntVar(&o.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
-	f.StringVar(&o.ports, "lam-ports", cmdline.SharedPorts, "on several nodes, the job takes four free TCP and UDP ports from `FIRST-LAST`")
-	o.promotion.addTo(f)
-	o.fabric.addTo(f)
-	o.mpiLibrary.addTo(f)
-	f.BoolVar(&o.passWarning, "lam-pass-warning", false, "pass on the signal that sbatch --signal sends before the time limit")
-	return f
-}
-
-// parseScriptFlags reads and checks the flags, so that a mistake shows before the job has waited in the queue.
-func (a *App) parseScriptFlags(cmd *cobra.Command, o *batchOptions, f *pflag.FlagSet, args []string) error {
-	if err := f.Parse(args); err != nil {
-		return cmdline.FlagError(cmd, err)
-	}
-	if err := a.presets(f); err != nil {
-		return err
-	}
-	switch _, err := hosts.ParsePorts(o.ports); {
-	case err != nil:
-		return cmdline.Usage("--lam-ports: %v", err)
-	case o.spares < 0 || o.interval < 0 || o.margin < 0:
-		return cmdline.Usage("--lam-spares, --lam-interval and --lam-margin must not be negative")
-	case o.afresh && o.onConflict != job.ConflictRefuse:
-		return cmdline.Usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
-	}
-	return o.checkLibrary(a.Env.Get)
-}
-
-func newProtect(a *App) *cobra.Command {
-	var o batchOptions
-	own := o.scriptFlags()
+func newProtect(in *cmdline.Invocation) *cobra.Command {
+	r := &runner{Invocation: in}
+	own := r.opts.scriptFlags()
 	cmd := &cobra.Command{
 		Use:                   script.ProtectCommand + " [OPTIONS] [[INTERPRETER] SCRIPT [ARG]...]",
 		Short:                 "Protect a batch script from its own first line",
@@ -80,24 +43,24 @@ func newProtect(a *App) *cobra.Command {
 		DisableFlagParsing:    true, // lam sbatch stores more of them in the script
 		DisableFlagsInUseLine: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			given := new(batchOptions).scriptFlags()
+			given := new(options).scriptFlags()
 			err := given.Parse(args)
 			if errors.Is(err, pflag.ErrHelp) {
 				return cmd.Help()
 			}
 			if err != nil {
-				return a.stopScript(cmdline.FlagError(cmd, err))
+				return r.stopScript(cmdline.FlagError(cmd, err))
 			}
 			lam, err := os.Executable()
 			if err = errors.Join(err, script.Disinherit()); err != nil {
-				return a.stopScript(err)
+				return r.stopScript(err)
 			}
 			if given.NArg() == 0 {
 				line, err := script.Restart(lam, args)
 				if err != nil {
-					return a.stopScript(cmdline.Usage("%v", err))
+					return r.stopScript(cmdline.Usage("%v", err))
 				}
-				_, err = fmt.Fprintln(a.Stdout, line)
+				_, err = fmt.Fprintln(r.Stdout, line)
 				return err
 			}
 			s, err := script.Open(given.Args())
@@ -107,16 +70,16 @@ func newProtect(a *App) *cobra.Command {
 			if script.Inside(os.Getenv) {
 				return s.Exec()
 			}
-			a.Env.Get = withSubmitted(a.Env.Get, s.Settings.Variables)
+			r.Env.Get = withSubmitted(r.Env.Get, s.Settings.Variables)
 			if s.CountsTasks() {
-				a.Env.Get = withSettings(a.Env.Get, []string{slurm.CountedVariable + "=1"})
+				r.Env.Get = withSettings(r.Env.Get, []string{slurm.CountedVariable + "=1"})
 			}
-			s.Lam, s.Getenv = lam, a.Env.Get
-			if err := a.parseScriptFlags(cmd, &o, own, slices.Concat(s.Settings.Flags, args)); err != nil {
+			s.Lam, s.Getenv = lam, r.Env.Get
+			if err := r.opts.parseScriptFlags(cmd, r.Settings, own, slices.Concat(s.Settings.Flags, args)); err != nil {
 				return err
 			}
-			if err = a.protect(context.WithoutCancel(cmd.Context()), &o, s); o.killedBy != 0 {
-				return script.Die(o.killedBy)
+			if err = r.protect(context.WithoutCancel(cmd.Context()), s); r.killedBy != 0 {
+				return script.Die(r.killedBy)
 			}
 			return err
 		},
@@ -126,8 +89,8 @@ func newProtect(a *App) *cobra.Command {
 }
 
 // stopScript makes a shell that evaluates our output exit, rather than go on unprotected.
-func (a *App) stopScript(err error) error {
-	if f, ok := a.Stdout.(*os.File); ok {
+func (r *runner) stopScript(err error) error {
+	if f, ok := r.Stdout.(*os.File); ok {
 		if st, serr := f.Stat(); serr == nil && st.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0 {
 			fmt.Fprintln(f, "exit", apierror.ExitCode(err))
 		}
@@ -148,50 +111,47 @@ func withSubmitted(getenv func(string) string, variables []string) func(string) 
 }
 
 // protect runs a batch script as the one program of its job.
-func (a *App) protect(ctx context.Context, o *batchOptions, s *script.Script) (err error) {
-	defer func() { a.restoreOutput(ctx, o, err) }()
-	if a.Env.Get("SLURM_HET_SIZE") != "" {
+func (r *runner) protect(ctx context.Context, s *script.Script) (err error) {
+	defer func() { r.restoreOutput(ctx, err) }()
+	if r.Env.Get("SLURM_HET_SIZE") != "" {
 		return cmdline.Usage("heterogeneous jobs are not supported")
 	}
 	if err := s.CheckResumes(); err != nil {
 		return cmdline.WithExit(job.ExitConfig, err)
 	}
 	if line := s.Repeated(); line != "" {
-		a.Note("%q comes before lam protect, and so runs twice now and again in every run: move it below", line)
+		r.Note("%q comes before lam protect, and so runs twice now and again in every run: move it below", line)
 	}
-	if o.script, s.PassWarning = s, o.passWarning; s.IsJob() {
-		o.name = catalog.ScriptStep
+	if r.script, s.PassWarning = s, r.opts.passWarning; s.IsJob() {
+		r.opts.name = catalog.ScriptStep
 	}
 	if why := kernel.CanCheckpoint(); why != nil {
-		return a.unprotected(ctx, o, s, why)
+		return r.unprotected(ctx, s, why)
 	}
-	if a.needsCluster(ctx, o) {
-		return a.protectOnNodes(ctx, o, s.Argv(), len(s.Settings.Variables) > 0)
+	if r.needsCluster(ctx) {
+		return r.protectOnNodes(ctx, s.Argv(), len(s.Settings.Variables) > 0)
 	}
-	if o.spares > 0 && !o.quiet {
-		a.Note("the job has one node, and so no spares; ask for more with --nodes")
+	if r.opts.spares > 0 && !r.opts.quiet {
+		r.Note("the job has one node, and so no spares; ask for more with --nodes")
 	}
-	return a.batch(ctx, o, s.Argv())
+	return r.batch(ctx, s.Argv())
 }
 
-// isJob reports whether the program is the job's own script.
-func (o *batchOptions) isJob() bool { return o.script != nil && o.script.IsJob() }
-
 // unprotected runs a script on a node that cannot take checkpoints, unless it needs them.
-func (a *App) unprotected(ctx context.Context, o *batchOptions, s *script.Script, why error) error {
-	sys, err := o.batchSystem(ctx, a.Env.Get)
+func (r *runner) unprotected(ctx context.Context, s *script.Script, why error) error {
+	sys, err := r.opts.batchSystem(ctx, r.Env.Get)
 	if err != nil {
 		return err
 	}
-	dir, err := o.directory(sys, ".")
+	dir, err := r.directory(sys, ".")
 	if err == nil {
-		err = o.mayRunPlain(ctx, sys, dir, s.Argv(), why)
+		err = r.mayRunPlain(ctx, sys, dir, s.Argv(), why)
 	}
 	if err != nil {
 		return err
 	}
-	catalog.Unprotected(ctx, a.Env.Get, sys, dir, why)
-	a.Note("cannot protect the job, which runs without checkpoints: %v", why)
+	catalog.Unprotected(ctx, r.Env.Get, sys, dir, why)
+	r.Note("cannot protect the job, which runs without checkpoints: %v", why)
 	return s.Exec()
 }
 

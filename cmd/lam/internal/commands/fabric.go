@@ -1,4 +1,4 @@
-package cli
+package commands
 
 import (
 	"cmp"
@@ -59,7 +59,7 @@ func (l *mpiLibrary) addTo(f *pflag.FlagSet) {
 }
 
 // checkLibrary refuses a wrong --lam-mpi-library before the job has waited in the queue.
-func (o *batchOptions) checkLibrary(getenv func(string) string) error {
+func (o *options) checkLibrary(getenv func(string) string) error {
 	if o.mpiLibrary == "" {
 		return nil
 	}

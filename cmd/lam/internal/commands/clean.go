@@ -1,4 +1,4 @@
-package cli
+package commands
 
 import (
 	"cmp"
@@ -37,7 +37,7 @@ type cleanOptions struct {
 	remove, ended bool
 }
 
-func newClean(a *App) *cobra.Command {
+func newClean(in *cmdline.Invocation) *cobra.Command {
 	var o cleanOptions
 	cmd := &cobra.Command{
 		Use:   "clean [JOB]...",
@@ -47,7 +47,7 @@ func newClean(a *App) *cobra.Command {
 			if o.ended && len(args) == 0 {
 				return cmdline.Usage("--ended: name the jobs that have ended")
 			}
-			s, named := findBatch(a, o.dir), map[*catalog.Job]bool{}
+			s, named := findBatch(in, o.dir), map[*catalog.Job]bool{}
 			for _, word := range args {
 				jobs, err := s.Named(word)
 				if err != nil || len(jobs) == 0 {
@@ -58,7 +58,7 @@ func newClean(a *App) *cobra.Command {
 				}
 			}
 			jobs := slices.DeleteFunc(s.Jobs, func(j *catalog.Job) bool { return len(args) > 0 && !named[j] })
-			return o.clean(cmd.Context(), a, s.Inspect(cmd.Context(), jobs), len(args) > 0)
+			return o.clean(cmd.Context(), in, s.Inspect(cmd.Context(), jobs), len(args) > 0)
 		},
 	}
 	cmd.Flags().BoolVar(&o.remove, "remove", false, "remove what is listed as removable")
@@ -68,7 +68,7 @@ func newClean(a *App) *cobra.Command {
 }
 
 // clean fails if a removal does, or if a job has to stay that was named for removal.
-func (o cleanOptions) clean(ctx context.Context, a *App, jobs []*catalog.Job, named bool) (failed error) {
+func (o cleanOptions) clean(ctx context.Context, in *cmdline.Invocation, jobs []*catalog.Job, named bool) (failed error) {
 	list, removable := []leftover{}, false
 	var rows [][]string
 	for _, j := range jobs {
@@ -90,12 +90,12 @@ func (o cleanOptions) clean(ctx context.Context, a *App, jobs []*catalog.Job, na
 		}
 		list, rows = append(list, l), append(rows, []string{j.ID, j.Name, string(j.State), job.SizeText(j.Bytes), strings.Join(j.Left, ","), verdict})
 	}
-	if len(list) == 0 && a.Format != cmdline.FormatJSON {
-		return a.Say("nothing to clean")
+	if len(list) == 0 && in.Format != cmdline.FormatJSON {
+		return in.Say("nothing to clean")
 	}
-	err := a.Emit(list, []string{"BATCH-JOB", "NAME", "STATE", "ON-DISK", "PATHS", "VERDICT"}, rows)
-	if removable && !o.remove && a.Format != cmdline.FormatJSON {
-		a.Note("nothing was removed; repeat the command with --remove")
+	err := in.Emit(list, []string{"BATCH-JOB", "NAME", "STATE", "ON-DISK", "PATHS", "VERDICT"}, rows)
+	if removable && !o.remove && in.Format != cmdline.FormatJSON {
+		in.Note("nothing was removed; repeat the command with --remove")
 	}
 	return cmp.Or(err, failed)
 }

@@ -1,4 +1,4 @@
-package cli
+package commands
 
 import (
 	"context"
@@ -13,54 +13,54 @@ import (
 
 // protectOnNodes runs a batch script inside a cluster on the nodes of its job. submitted says that lam sbatch
 // has chosen the job's options.
-func (a *App) protectOnNodes(ctx context.Context, o *batchOptions, argv []string, submitted bool) error {
-	cluster, err := a.allocation().Script(ctx, o.spares, o.mpirunFlags())
+func (r *runner) protectOnNodes(ctx context.Context, argv []string, submitted bool) error {
+	cluster, err := NewAllocation(r.Invocation).Script(ctx, r.opts.spares, r.opts.mpirunFlags())
 	if err != nil {
 		return cmdline.Usage("%v", err)
 	}
-	if err := a.configure(cluster, o); err != nil {
+	if err := r.configure(cluster); err != nil {
 		return err
 	}
-	cluster.Announce(ctx, o.quiet || o.spares == 0, submitted || o.spares == 0)
-	return a.batchOn(ctx, cluster, o, argv)
+	cluster.Announce(ctx, r.opts.quiet || r.opts.spares == 0, submitted || r.opts.spares == 0)
+	return r.batchOn(ctx, cluster, argv)
 }
 
 // configure chooses the daemon of a cluster, its ports and the addresses of its pods.
-func (a *App) configure(cluster *slurm.OnNodes, o *batchOptions) error {
-	pods, err := a.PodRange("")
+func (r *runner) configure(cluster *slurm.OnNodes) error {
+	pods, err := r.PodRange("")
 	if err != nil {
 		return err
 	}
 	cluster.On.Daemon = append(cluster.On.Daemon, cmdline.PodRangeArgs(pods)...)
-	if cluster.On.Lamd, err = a.Lamd(); err != nil {
+	if cluster.On.Lamd, err = r.Lamd(); err != nil {
 		return err
 	}
-	if cluster.On.Ports, err = hosts.ParsePorts(o.ports); err != nil {
+	if cluster.On.Ports, err = hosts.ParsePorts(r.opts.ports); err != nil {
 		return cmdline.Usage("--lam-ports: %v", err)
 	}
 	return nil
 }
 
 // batchOn is batch on several nodes.
-func (a *App) batchOn(ctx context.Context, cluster *slurm.OnNodes, o *batchOptions, argv []string) error {
+func (r *runner) batchOn(ctx context.Context, cluster *slurm.OnNodes, argv []string) error {
 	release, err := cluster.Apart(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
-	o.cluster = cluster
-	return a.batch(ctx, o, argv)
+	r.cluster = cluster
+	return r.batch(ctx, argv)
 }
 
 // needsCluster reports whether a script runs in a cluster. A stored one resumes as it started, whatever nodes
 // this run has.
-func (a *App) needsCluster(ctx context.Context, o *batchOptions) bool {
-	several := a.allocation().Several(rerun.Command{})
-	s, ok := system.NewSlurm(a.Env.Get)
-	if !ok || !system.Continues(a.Env.Get) {
+func (r *runner) needsCluster(ctx context.Context) bool {
+	several := NewAllocation(r.Invocation).Several(rerun.Command{})
+	s, ok := system.NewSlurm(r.Env.Get)
+	if !ok || !system.Continues(r.Env.Get) {
 		return several
 	}
-	dir, _ := o.directory(s, ".")
+	dir, _ := r.directory(s, ".")
 	stored, err := ledger.Resumable(ctx, s, dir)
 	if stored == nil || err != nil { // the run meets the error again
 		return several

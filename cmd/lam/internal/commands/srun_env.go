@@ -1,4 +1,4 @@
-package cli
+package commands
 
 import (
 	"strings"
@@ -14,17 +14,17 @@ import (
 const scriptFlag = "lam-script-env"
 
 // scriptSettings returns the flags that give lam in a step the script's settings.
-func (a *App) scriptSettings() (flags []string) {
+func (r *runner) scriptSettings() (flags []string) {
 	keys := system.ScriptVariables()
 	var common pflag.FlagSet
-	new(batchOptions).common(&common)
+	new(options).common(&common)
 	common.VisitAll(func(f *pflag.Flag) { keys = append(keys, presetKey(f)) })
 	for _, key := range keys {
-		if value := a.Env.Get(key); value != "" {
+		if value := r.Env.Get(key); value != "" {
 			flags = append(flags, "--"+scriptFlag+"="+key+"="+value)
 		}
 	}
-	return append(flags, "--"+scriptFlag+"="+catalog.IndexOf(a.Env.Get).Variable())
+	return append(flags, "--"+scriptFlag+"="+catalog.IndexOf(r.Env.Get).Variable())
 }
 
 // withSettings returns getenv, overruled by settings of the form NAME=VALUE.

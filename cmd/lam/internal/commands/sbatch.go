@@ -1,25 +1,29 @@
-package cli
+package commands
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/cmd/lam/internal/catalog"
+	"github.com/lampause/lampause/cmd/lam/internal/ledger"
 	"github.com/lampause/lampause/cmd/lam/internal/script"
 	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/cmd/lam/internal/system"
 	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/cmdline/fileflags"
+	"github.com/lampause/lampause/internal/cmdline/progress"
 	"github.com/lampause/lampause/internal/state/helper"
+	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 )
 
@@ -35,8 +39,8 @@ It is submitted with --requeue, which overrides --no-requeue. "lam jobs" lists i
 All options but those below go to sbatch, and the output and exit status are sbatch's.
 Variables preset the options below: LAM_BATCH_INTERVAL=30m means --lam-interval=30m.`
 
-func newSbatch(a *App) *cobra.Command {
-	var o batchOptions
+func newSbatch(in *cmdline.Invocation) *cobra.Command {
+	var o options
 	own := o.scriptFlags()
 	cmd := &cobra.Command{
 		Use:                   "sbatch [OPTIONS] [SCRIPT [ARG]...]",
@@ -55,7 +59,7 @@ func newSbatch(a *App) *cobra.Command {
 			if err != nil {
 				return cmdline.Usage("%v", err)
 			}
-			if err := a.parseScriptFlags(cmd, &o, own, c.Own); err != nil {
+			if err := o.parseScriptFlags(cmd, in.Settings, own, c.Own); err != nil {
 				return err
 			}
 			if err := o.fabric.checkSettings(cmd.Context()); err != nil {
@@ -64,15 +68,15 @@ func newSbatch(a *App) *cobra.Command {
 			if o.spares > 0 { // otherwise Slurm ends the job with its first node
 				c.Options = append([]string{"--no-kill"}, c.Options...)
 			}
-			s := script.Submission{Command: c, Stdin: a.Stdin, Stdout: a.Stdout, Stderr: a.Stderr, Dir: o.dir}
-			s.Warn = func(text string) { a.Note("%s", text) }
+			s := script.Submission{Command: c, Stdin: in.Stdin, Stdout: in.Stdout, Stderr: in.Stderr, Dir: o.dir}
+			s.Warn = func(text string) { in.Note("%s", text) }
 			if s.Lam, err = os.Executable(); err != nil {
 				return err
 			}
-			if s.Settings, err = a.submittedSettings(&o); err != nil {
+			if s.Settings, err = o.submittedSettings(in.Env.Get); err != nil {
 				return err
 			}
-			s.Accepted = accepted(cmd.Context(), a, &o, &s)
+			s.Accepted = accepted(cmd.Context(), in, &o, &s)
 			if c.CountsTasks() {
 				s.Settings.Variables = append(s.Settings.Variables, slurm.CountedVariable+"=1")
 			}
@@ -84,30 +88,19 @@ func newSbatch(a *App) *cobra.Command {
 }
 
 // submittedSettings returns the options in a form that holds in any directory and environment.
-func (a *App) submittedSettings(o *batchOptions) (s script.Settings, err error) {
+func (o *options) submittedSettings(getenv func(string) string) (s script.Settings, err error) {
 	if o.dir != "" {
 		if o.dir, err = filepath.Abs(o.dir); err != nil {
 			return s, err
 		}
 	}
-	s.Flags, s.Variables = o.args(), []string{catalog.IndexOf(a.Env.Get).Variable()}
+	s.Flags, s.Variables = o.args(), []string{catalog.IndexOf(getenv).Variable()}
 	for _, key := range append(system.ScriptVariables(), "LAM_STATE_DIR", "LAM_RUNTIME_DIR", "LAM_NO_SPARE", helper.Variable) {
 		if value := os.Getenv(key); value != "" && (key != "LAM_BATCH_JOB" || !script.Inside(os.Getenv)) {
 			s.Variables = append(s.Variables, key+"="+value)
 		}
 	}
 	return s, nil
-}
-
-// args returns the flags that were given to a whole script, or preset.
-func (o *batchOptions) args() []string {
-	args := append(fileflags.ScopeArgs(o.scope), fileflags.ChoiceArgs(o.onConflict)...)
-	o.flags.Visit(func(f *pflag.Flag) {
-		if value := f.Value.String(); value != "" { // those of fileflags have none
-			args = append(args, "--"+f.Name+"="+value)
-		}
-	})
-	return args
 }
 
 // passExit ends with the status of a command that has printed its own error.
@@ -120,4 +113,40 @@ func passExit(err error) error {
 		return cmdline.WithExit(job.ExitConfig, err)
 	}
 	return err
+}
+
+// accepted returns what records the job of a submission, and tells a user at a terminal what will happen.
+func accepted(ctx context.Context, in *cmdline.Invocation, o *options, s *script.Submission) func(id, cluster string) {
+	began := time.Now()
+	return func(id, cluster string) {
+		dir := cmp.Or(o.dir, s.DefaultDir())
+		name, identity, err := system.NewClient(in.Env.Get).Accepted(ctx, id, cluster)
+		if err == nil {
+			stored := cmp.Or(system.FileName(withSettings(func(string) string { return "" }, s.Settings.Variables)(system.JobVariable)), name)
+			if l, err := ledger.Read(filepath.Join(dir, stored)); err == nil && stored != name && len(l.Steps) > 0 {
+				if err := l.AddWaiting(ctx, name, identity, false); err != nil {
+					in.Note("job %s is not recorded in %s until it runs: %v", id, l.Dir, err)
+				}
+			}
+			err = catalog.IndexOf(in.Env.Get).Submitted(name, identity, s.Request().Name(), filepath.Join(dir, stored), began)
+		}
+		if progress.On(in.Stderr, "any") == nil || o.quiet {
+			return
+		}
+		in.Note("job %s will be checkpointed into %s every %s and before its time limit, and requeued until it ends%s", id, dir, spanText(o.interval), limitsText(o))
+		if err != nil {
+			in.Note("once it runs, `lam job %s --lam-dir %s` shows it; it is not in your list of jobs: %v", id, usertext.ShellWord(dir), err)
+		} else {
+			in.Note("`lam job %s` shows whether it is protected; if it fails, `lam resume %[1]s` continues it", id)
+		}
+	}
+}
+
+func limitsText(o *options) (text string) {
+	for _, name := range []string{"lam-max-time", "lam-max-runs"} {
+		if f := o.flags.Lookup(name); o.given(name) && f.Value.String() != f.DefValue {
+			text += " or reaches --" + name + "=" + f.Value.String()
+		}
+	}
+	return cmp.Or(text, " (--lam-max-time and --lam-max-runs set a limit)")
 }

@@ -1,4 +1,4 @@
-package cli
+package commands
 
 import (
 	"context"
@@ -15,13 +15,11 @@ import (
 
 	"github.com/lampause/lampause/cmd/lam/internal/ledger"
 	"github.com/lampause/lampause/cmd/lam/internal/rerun"
-	"github.com/lampause/lampause/cmd/lam/internal/slurm"
 	"github.com/lampause/lampause/cmd/lam/internal/solo"
 	"github.com/lampause/lampause/cmd/lam/internal/streams"
 	"github.com/lampause/lampause/cmd/lam/internal/system"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/hosts"
 )
 
 const srunLong = `Run a program of a Slurm job so that it survives time limits and preemption. Write
@@ -44,15 +42,15 @@ If somebody changed the program's files between two runs, the command lists them
 ends with 65, without a requeue. Submit the script again with the LAM_BATCH_JOB that the
 message names, and --keep-changed, --set-aside-changed or --start-afresh.`
 
-func newSrun(a *App) *cobra.Command {
-	var o batchOptions
+func newSrun(in *cmdline.Invocation) *cobra.Command {
+	r := &runner{Invocation: in}
 	own := pflag.NewFlagSet("lam srun", pflag.ContinueOnError)
-	o.common(own)
-	own.IntVar(&o.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
-	own.StringVar(&o.ports, "lam-ports", cmdline.SharedPorts, "on several nodes, each program takes four free TCP and UDP ports from `FIRST-LAST`")
-	o.promotion.addTo(own)
-	o.fabric.addTo(own)
-	o.mpiLibrary.addTo(own)
+	r.opts.common(own)
+	own.IntVar(&r.opts.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
+	own.StringVar(&r.opts.ports, "lam-ports", cmdline.SharedPorts, "on several nodes, each program takes four free TCP and UDP ports from `FIRST-LAST`")
+	r.opts.promotion.addTo(own)
+	r.opts.fabric.addTo(own)
+	r.opts.mpiLibrary.addTo(own)
 	cmd := &cobra.Command{
 		Use:                "srun [OPTIONS] PROGRAM [ARG]...",
 		Short:              "Run a program that outlives the time limit of its Slurm job",
@@ -69,13 +67,13 @@ func newSrun(a *App) *cobra.Command {
 			if err != nil {
 				return cmdline.Usage("%v", err)
 			}
-			if err := a.presets(own); err != nil {
+			if err := applyPresets(r.Settings, own); err != nil {
 				return err
 			}
-			if err := o.checkLibrary(a.Env.Get); err != nil {
+			if err := r.opts.checkLibrary(r.Env.Get); err != nil {
 				return err
 			}
-			return a.srun(context.WithoutCancel(cmd.Context()), &o, c, args)
+			return r.srun(context.WithoutCancel(cmd.Context()), c, args)
 		},
 	}
 	cmd.Flags().AddFlagSet(own) // for the help text
@@ -83,17 +81,13 @@ func newSrun(a *App) *cobra.Command {
 	return cmd
 }
 
-func (a *App) allocation() *slurm.Allocation {
-	return &slurm.Allocation{Env: a.Env, Note: a.Note, Process: a.Process}
-}
-
 // throughStep runs a program by a step, whose command line gets the name of the socket where
 // it finds our standard streams.
-func (a *App) throughStep(ctx context.Context, o *batchOptions, line func(offer string) []string) error {
+func (r *runner) throughStep(ctx context.Context, line func(offer string) []string) error {
 	script := os.Getppid()
 	signals := solo.TakeSignals()
 	defer signal.Stop(signals)
-	offer, err := rerun.NewOffer(ctx, streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, system.ScriptOutputs(a.Env.Get))
+	offer, err := rerun.NewOffer(ctx, streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, system.ScriptOutputs(r.Env.Get))
 	if err != nil {
 		return err
 	}
@@ -117,19 +111,19 @@ func (a *App) throughStep(ctx context.Context, o *batchOptions, line func(offer 
 		}
 		break
 	}
-	return a.outcome(ctx, o, offer, script, err)
+	return r.outcome(ctx, offer, script, err)
 }
 
 // outcome turns the end of a step into ours. The script goes on only when its program
 // has ended.
-func (a *App) outcome(ctx context.Context, o *batchOptions, offer *rerun.Offer, script int, err error) error {
+func (r *runner) outcome(ctx context.Context, offer *rerun.Offer, script int, err error) error {
 	results, missing := offer.Close()
 	code, saved := 0, false
-	for _, r := range results {
-		if r.Stop {
-			return stopScript(ctx, r.Code)
+	for _, result := range results {
+		if result.Stop {
+			return stopScript(ctx, result.Code)
 		}
-		code, saved = max(code, r.Code), saved || r.Saved
+		code, saved = max(code, result.Code), saved || result.Saved
 	}
 	var exit *exec.ExitError
 	if errors.As(err, &exit) && len(results) == 0 {
@@ -139,8 +133,8 @@ func (a *App) outcome(ctx context.Context, o *batchOptions, offer *rerun.Offer, 
 	}
 	if !saved && (missing > 0 || len(results) == 0) { // killed, as for lack of memory, or never begun
 		var rerr error
-		if saved, rerr = a.rescue(ctx, o); rerr != nil {
-			a.Note("%v", rerr)
+		if saved, rerr = r.rescue(ctx); rerr != nil {
+			r.Note("%v", rerr)
 		}
 	}
 	if saved {
@@ -151,8 +145,8 @@ func (a *App) outcome(ctx context.Context, o *batchOptions, offer *rerun.Offer, 
 }
 
 // rescue has the job run again when one of its programs is stored and does not run.
-func (a *App) rescue(ctx context.Context, o *batchOptions) (bool, error) {
-	system, err := o.batchSystem(ctx, a.Env.Get)
+func (r *runner) rescue(ctx context.Context) (bool, error) {
+	system, err := r.opts.batchSystem(ctx, r.Env.Get)
 	if err != nil {
 		return false, err
 	}
@@ -160,41 +154,9 @@ func (a *App) rescue(ctx context.Context, o *batchOptions) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	dir, err := o.directory(system, wd)
+	dir, err := r.directory(system, wd)
 	if err != nil {
 		return false, err
 	}
 	return ledger.Rescue(ctx, system, dir, false)
-}
-
-// newHeir is the command that a node of lam srun runs when lam srun is gone before its program has ended.
-func newHeir(a *App) *cobra.Command {
-	var requeue, noMajority bool
-	cmd := &cobra.Command{
-		Use: "heir NODE OUTPUT MESSAGES STORED [" + hosts.Leaving + "]", Hidden: true, Args: cobra.RangeArgs(4, 5),
-		Short: "Follow the program of a lam srun that is gone to its end",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			h := slurm.Heir{Allocation: a.allocation(), Script: job.NodeID(args[0]), Output: args[1], Dir: args[3]}
-			if noMajority {
-				return h.NoMajority(cmd.Context())
-			}
-			said, err := h.Create(args[2], os.O_APPEND)
-			if err != nil {
-				return err
-			}
-			defer func() { _ = said.Close() }()
-			a.Stderr = said
-			if h.Client, err = a.Client(); err != nil {
-				return err
-			}
-			h.Client.Old = false
-			if requeue {
-				return h.Requeue(cmd.Context(), len(args) == 5)
-			}
-			return h.Run(cmd.Context(), len(args) == 5)
-		},
-	}
-	cmd.Flags().BoolVar(&requeue, "requeue", false, "the program is the batch script: store it and requeue the job")
-	cmd.Flags().BoolVar(&noMajority, "no-majority", false, "the cluster does not answer: requeue the job if Slurm has lost NODE")
-	return cmd
 }
