@@ -14,7 +14,7 @@ const (
 	Version = 4
 
 	// oldestVersion is the oldest format that is read. It must not rise: programs outlive an
-	// upgrade, and a test restarts images of the release before (cmd/lam/internal/cli/proctool). Version 3
+	// upgrade, and a test restarts images of the release before (batch/internal/proctool). Version 3
 	// differs from it only by its number, which keeps out the programs that ignored unknown fields.
 	// Version 4 has another digest for page files: see digest.go.
 	oldestVersion = 2

@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 // to be let go at its end.
 func worker(t testing.TB) string {
 	t.Helper()
-	return progtest.Build(t, filepath.Join("../cmd/lam/internal/cli/proctool/testdata", "worker.c"), "-DNO_GATE")
+	return progtest.Build(t, filepath.Join("../batch/internal/proctool/testdata", "worker.c"), "-DNO_GATE")
 }
 
 func namespace(t testing.TB) *sandbox.Sandbox {

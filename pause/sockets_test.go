@@ -82,7 +82,7 @@ func picks(count int) []int {
 // all that its steps do and waits.
 func startFixture(t *testing.T, name string) (*program, string) {
 	t.Helper()
-	exe := progtest.Build(t, filepath.Join("../cmd/lam/internal/cli/proctool/testdata", name+".c"))
+	exe := progtest.Build(t, filepath.Join("../batch/internal/proctool/testdata", name+".c"))
 	dir := t.TempDir()
 	out, err := os.Create(filepath.Join(dir, "out"))
 	if err != nil {

@@ -15,7 +15,7 @@
 // in look.go, and is compared in the file for its kind, which returns the changes that turn the
 // live state into the wanted one. Restore looks a second time, and reports what still differs.
 //
-// Either way docs/state.md and a fixture of cmd/lam/internal/cli/proctool have a line for it.
+// Either way docs/state.md and a fixture of batch/internal/proctool have a line for it.
 //
 // # Order
 //

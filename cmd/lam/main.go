@@ -11,7 +11,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/lampause/lampause/cmd/lam/internal/batch"
+	"github.com/lampause/lampause/batch"
 	"github.com/lampause/lampause/cmd/lam/internal/cli"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/lamdmain"

@@ -15,7 +15,7 @@ import (
 // TestTransfersComplete stops a program whose blocking calls are half done, with and without progress in
 // between. With "trap" it refuses injected calls; with "faults" each call of a stop fails once.
 func TestTransfersComplete(t *testing.T) {
-	exe := progtest.Build(t, "../../cmd/lam/internal/cli/proctool/testdata/transfers.c")
+	exe := progtest.Build(t, "../../batch/internal/proctool/testdata/transfers.c")
 	for _, mode := range []string{"plain", "trap", "faults"} {
 		t.Run(mode, func(t *testing.T) {
 			p := start(t, exe, mode)

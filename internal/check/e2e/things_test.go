@@ -22,7 +22,7 @@ func TestLeasesAndAsynchronousIO(t *testing.T) {
 		work := filepath.Join(c.dir, "work")
 		err := errors.Join(os.Mkdir(work, 0o755), os.Chown(work, u.uid, u.uid)) //nolint:gosec // as people have them
 		for _, name := range []string{"aio", "leases"} {
-			code, unread := os.ReadFile(progtest.Build(t, "../../../cmd/lam/internal/cli/proctool/testdata/"+name+".c", "-lm", "-lrt"))
+			code, unread := os.ReadFile(progtest.Build(t, "../../../batch/internal/proctool/testdata/"+name+".c", "-lm", "-lrt"))
 			err = errors.Join(err, unread, os.WriteFile(filepath.Join(c.dir, name), code, 0o755)) //nolint:gosec // a program
 		}
 		if err != nil {

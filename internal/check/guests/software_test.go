@@ -25,7 +25,7 @@ func packSoftware(t *testing.T, disk string) {
 
 // installFixtures adds the tests of lam proc. Their fixtures are compiled here, as a guest would take too long.
 func installFixtures(t *testing.T, root string) []string {
-	dir, err := filepath.Abs("../../../cmd/lam/internal/cli/proctool")
+	dir, err := filepath.Abs("../../../batch/internal/proctool")
 	if err != nil {
 		t.Fatal(err)
 	}

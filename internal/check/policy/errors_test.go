@@ -16,16 +16,16 @@ import (
 func TestTextsDecideNothing(t *testing.T) {
 	const once = "compares with the text before, so that it is not told twice"
 	ex := except(map[string]string{
-		"cmd/lam/internal/carry/saver.go recordFailure":      once,
-		"cmd/lam/internal/carry/remains.go AttendAlone":      once,
-		"lamd/anew.go comeAnew":                              once,
-		"lamd/metrics/serve.go Serve":                        once,
-		"scheduler/departures.go stay":                       once,
-		"scheduler/step_jobs.go silence":                     once,
-		"cmd/lam/internal/system/query_slurm.go slurmStates": "scontrol has one exit status for all its errors",
-		"cmd/lam/internal/system/query.go pbsForgot":         "the exit status of qstat is not documented",
-		"internal/cmdline/errors.go FlagError":               "rewords what the parser of flags says",
-		"lamd/hosts/examine.go finding":                      "prints the cure on a line of its own",
+		"batch/internal/carry/saver.go recordFailure":      once,
+		"batch/internal/carry/remains.go AttendAlone":      once,
+		"lamd/anew.go comeAnew":                            once,
+		"lamd/metrics/serve.go Serve":                      once,
+		"scheduler/departures.go stay":                     once,
+		"scheduler/step_jobs.go silence":                   once,
+		"batch/internal/system/query_slurm.go slurmStates": "scontrol has one exit status for all its errors",
+		"batch/internal/system/query.go pbsForgot":         "the exit status of qstat is not documented",
+		"internal/cmdline/errors.go FlagError":             "rewords what the parser of flags says",
+		"lamd/hosts/examine.go finding":                    "prints the cure on a line of its own",
 	})
 	defer ex.check(t)
 	for _, f := range source(t) {

@@ -108,18 +108,19 @@ func layers() []struct {
 		{"internal/startfiles", []string{"job", "image", "internal/filever", "internal/mpilib", "internal/state/helper", "internal/syspath"}, "the files that a command line names"},
 		{"internal/config", []string{"internal/usertext/nearest", "internal/usertext"}, "a leaf"},
 		{"internal/writelog", nil, "a leaf"},
-		{"cmd/lam/internal/carry", []string{"internal/scratchdir", "internal/filever", "internal/finddir", "internal/writelog", "job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/state/helper", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs", "cmd/lam/internal/step/options", "cmd/lam/internal/step/site"}, "what checkpoints and restarts programs is given to it"},
+		{"batch", []string{"internal", "job", "image", "journal", "migrate", "pause", "pmi", "process", "mpirun", "lamd/hosts", "lamd/local"}, "batch jobs; they boot a cluster and are its client"},
+		{"batch/internal/carry", []string{"internal/scratchdir", "internal/filever", "internal/finddir", "internal/writelog", "job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/state/helper", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs", "batch/internal/step/options", "batch/internal/step/site"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
 			"internal/scratchdir", "internal/state/bulk", "internal/proc", "internal/unmapped", "internal/mask",
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/netcall", "internal/remote", "internal/pid1", "internal/host/statefile", "internal/state/fdkind", "internal/stream",
 		}, "what a cluster and a single program do alike"},
-		{"cmd/lam/internal/slurm", []string{
-			"internal/aside", "internal/kernel/filesys", "cmd/lam/internal/carry", "job", "image", "journal", "mpirun", "lamd/hosts", "lamd/local", "internal/apierror", "internal/control",
-			"internal/engine/undo", "internal/mask", "internal/host/version", "internal/hostfile", "internal/mpilib", "internal/paths", "cmd/lam/internal/step", "internal/rankenv",
+		{"batch/internal/slurm", []string{
+			"internal/aside", "internal/kernel/filesys", "batch/internal/carry", "job", "image", "journal", "mpirun", "lamd/hosts", "lamd/local", "internal/apierror", "internal/control",
+			"internal/engine/undo", "internal/mask", "internal/host/version", "internal/hostfile", "internal/mpilib", "internal/paths", "batch/internal/step", "internal/rankenv",
 		}, "steps and clusters in an allocation; knows no flags"},
-		{"cmd/lam/internal/solo", []string{
+		{"batch/internal/solo", []string{
 			"internal/cpus", "internal/engine", "internal/mask", "internal/scratchdir", "internal/state/scratch",
-			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "cmd/lam/internal/carry", "internal/kernel",
+			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "batch/internal/carry", "internal/kernel",
 			"internal/pid1", "internal/proc", "internal/rankenv", "internal/readers", "internal/host/statefile", "internal/stream", "internal/syspath",
 		}, "one program without a cluster; knows no command line and no daemon"},
 		{"internal/check/browsertest", nil, "a browser for tests"},
@@ -261,10 +262,10 @@ func TestForbidden(t *testing.T) {
 		{"lamd", "cmd/lamd", true},
 		{"cmd/lamd", "cmd/lam/internal/cli", true},
 		{"cmd/lam", "cmd/lam/internal/cli", false},
-		{"cmd/lam/internal/solo", "cmd/lam/internal/cli/proctool", true},
-		{"cmd/lam/internal/ledger", "cmd/lam/internal/system", false},
-		{"cmd/lam/internal/ledger", "cmd/lam/internal/carry", true},
-		{"cmd/lam/internal/ledger", "pause", true},
+		{"batch/internal/solo", "batch/internal/proctool", true},
+		{"batch/internal/ledger", "batch/internal/system", false},
+		{"batch/internal/ledger", "batch/internal/carry", true},
+		{"batch/internal/ledger", "pause", true},
 		{"lamd/images", "lamd", true},
 		{"lamd", "lamd/images", false},
 		{"lamd/images", "lamd/nodeapi", false},
@@ -316,7 +317,7 @@ func TestDependenciesStayInTheirPackage(t *testing.T) {
 		{"lukechampine.com/blake3", []string{"image"}},
 		{"github.com/zeebo/xxh3", []string{"image", "internal/state/bulk", "internal/stream", "mpirun"}},
 		{"github.com/klauspost/compress", []string{"image", "mpirun"}},
-		{"github.com/spf13/cobra", []string{"cmd/lam/internal/batch", "cmd/lam/internal/commands", "internal/cmdline", "cmd/lam/internal/cli", "lamd", "mpirun"}},
+		{"github.com/spf13/cobra", []string{"batch", "internal/cmdline", "cmd/lam/internal/cli", "lamd", "mpirun"}},
 		{"github.com/pelletier/go-toml", []string{"internal/config", "cmd/lam/internal/cli", "lamd"}},
 		{"gonum.org/v1/gonum", []string{"bench"}},
 		{"gonum.org/v1/plot", []string{"bench/report"}},
@@ -363,13 +364,13 @@ func carryParts() []string {
 
 // carryPosition returns the position of a package in carryParts, or -1.
 func carryPosition(pkg string) int {
-	return slices.IndexFunc(carryParts(), func(part string) bool { return under(pkg, "cmd/lam/internal/"+part) })
+	return slices.IndexFunc(carryParts(), func(part string) bool { return under(pkg, "batch/internal/"+part) })
 }
 
 // foldCarryPart returns the name of a package in layers, where carry stands for all of carryParts.
 func foldCarryPart(pkg string) string {
 	if carryPosition(pkg) >= 0 {
-		return "cmd/lam/internal/carry"
+		return "batch/internal/carry"
 	}
 	return pkg
 }

@@ -51,7 +51,7 @@ func TestMethods(t *testing.T) {
 	larger := map[string]int{
 		"internal/proc.Frozen": 167, "scheduler/conduct.conductor": 158, "journal.volume": 125, "journal.Journal": 93,
 		"lamd/pod.supervisor": 91, "pause.Pod": 83, "scheduler.txn": 79, "migrate.builder": 74,
-		"journal.epoch": 71, "cmd/lam/internal/rerun/replay.History": 68, "journal.player": 67,
+		"journal.epoch": 71, "batch/internal/rerun/replay.History": 68, "journal.player": 67,
 	}
 	methods := map[string]int{}
 	for _, f := range source(t) {

@@ -19,7 +19,7 @@ const (
 // exclusive are packages whose tests start MPI ranks, which poll, restart servers that want their
 // ports back, or wait for a browser. They get two cores to themselves.
 var exclusive = []string{
-	"bench", "bench/story", "cmd/lam", "cmd/lam/internal/cli/proctool", "internal/check/e2e", "internal/check/scripts", "lamd/local", "lamd/pod", "web",
+	"bench", "bench/story", "cmd/lam", "batch/internal/proctool", "internal/check/e2e", "internal/check/scripts", "lamd/local", "lamd/pod", "web",
 }
 
 // oneUser are packages that are not tested again as an ordinary user: they change users themselves, or

@@ -12,17 +12,17 @@ import (
 var always = []string{
 	// What releases have promised.
 	"internal/check/compat *", "internal/check/e2e TestReleased*", "internal/check/e2e TestUpgradeInPlace", "lamd/pod TestFabricOutlivesAnUpgrade",
-	"cmd/lam/internal/carry TestJobOfA*Release", "cmd/lam/internal/cli/proctool TestImagesOfTheReleaseBefore",
+	"batch/internal/carry TestJobOfA*Release", "batch/internal/proctool TestImagesOfTheReleaseBefore",
 	// The kernels of Red Hat.
 	"internal/check/guests TestImitatedKernels",
 	// Other writers.
-	"internal/check/e2e TestSamePromises", "internal/check/e2e Test*RefusesChangedFiles", "cmd/lam/internal/carry TestScratchOfOthersStays",
+	"internal/check/e2e TestSamePromises", "internal/check/e2e Test*RefusesChangedFiles", "batch/internal/carry TestScratchOfOthersStays",
 	// Random faults, lam sbatch, and an eviction.
 	"internal/check/e2e TestChaos", "internal/check/scripts TestScripts", "internal/check/schedulers TestHTCondor",
 }
 
 // alwaysWithRace are the packages whose quick tests every sample repeats with the race detector. Others take turns.
-var alwaysWithRace = []string{"lamd", "lamd/pod", "membership", "scheduler", "mpirun", "journal", "cmd/lam/internal/carry", "cmd/lam/internal/streams"}
+var alwaysWithRace = []string{"lamd", "lamd/pod", "membership", "scheduler", "mpirun", "journal", "batch/internal/carry", "batch/internal/streams"}
 
 // concerns lists the tests of other packages that a change concerns, by the beginnings of its path.
 var concerns = map[string][]string{
@@ -38,14 +38,14 @@ var concerns = map[string][]string{
 	"internal/state/container/":                {"internal/check/e2e Test*Contain*"},
 
 	"pause/ migrate/ process/ image/ internal/proc/ internal/state/ internal/kernel/ internal/stream/ internal/engine/ internal/pid1/": {
-		"pause *", "migrate *", "cmd/lam/internal/cli/proctool *",
+		"pause *", "migrate *", "batch/internal/proctool *",
 	},
 	"journal/ internal/aside/ internal/sigtrace/ internal/engine/undo/": {
-		"journal *", "journal/witness *", "internal/check/e2e TestSamePromisesAtOtherSites", "internal/check/cpython *", "internal/check/e2e Test*File*", "cmd/lam/internal/carry Test*Killed*",
+		"journal *", "journal/witness *", "internal/check/e2e TestSamePromisesAtOtherSites", "internal/check/cpython *", "internal/check/e2e Test*File*", "batch/internal/carry Test*Killed*",
 		"internal/check/e2e TestLateStepsRollBack",
 	},
-	"cmd/lam/internal/": {
-		"cmd/lam/internal/carry *", "cmd/lam/internal/script *", "cmd/lam/internal/slurm *", "internal/check/schedulers *", "internal/check/workflows *",
+	"batch/ internal/cmdline/": {
+		"batch/internal/carry *", "batch/internal/script *", "batch/internal/slurm *", "internal/check/schedulers *", "internal/check/workflows *",
 	},
 	"lamd/ scheduler/ membership/ mpirun/ pmi/ internal/remote/ internal/mpilib/ internal/rankenv/": {"internal/check/e2e *"},
 }

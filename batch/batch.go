@@ -1,0 +1,50 @@
+// Package batch keeps batch jobs alive over time limits, preemption and the loss of nodes. It is the
+// part of lam behind sbatch, protect, srun, batch and proc, and is of no use to other programs.
+//
+// [Product] is its only entry. The work is done by its internal packages:
+//
+//	commands  the command line; proctool is that of lam proc
+//	script    the submission of a batch script, and its surroundings
+//	step      the stand-in for srun inside a script
+//	catalog   lists, resumes and cleans up a user's jobs
+//	carry     takes a program through the runs of its job; its comment lists the packages below it
+//	solo      the engine on one node, without a daemon
+//	slurm     the engine on several nodes: a cluster in the allocation
+package batch
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lampause/lampause/batch/internal/commands"
+	"github.com/lampause/lampause/batch/internal/step"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/job"
+)
+
+// Product is what batch jobs add to lam.
+type Product struct{}
+
+// RunStandIn acts as srun or sbcast if argv, with the program's name, asks for that. Call it before anything
+// handles signals or reads settings: the stand-in is part of the job's checkpoints.
+func (Product) RunStandIn(ctx context.Context, argv []string) (exit int, ran bool) {
+	if !step.Handles(argv) {
+		return 0, false
+	}
+	return step.Main(ctx, argv), true
+}
+
+// Commands returns the subcommands for lam.
+func (Product) Commands(in *cmdline.Invocation) []*cobra.Command { return commands.All(in) }
+
+// Jobs returns the user's batch jobs for lam jobs, lam job and lam resume. A number for which clusterMayHave
+// is true names the cluster's job.
+func (Product) Jobs(in *cmdline.Invocation, clusterMayHave func(context.Context, job.ID) bool) commands.Jobs {
+	return commands.NewJobs(in, clusterMayHave)
+}
+
+// Allocation returns the Slurm job around this process, for lam doctor. Outside a job it has no nodes.
+func (Product) Allocation(in *cmdline.Invocation) commands.Allocation {
+	return commands.NewAllocation(in)
+}

@@ -1,0 +1,45 @@
+package carry
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/batch/internal/ledger"
+	"github.com/lampause/lampause/batch/internal/rerun"
+)
+
+// holdTraps keeps the script's traps from running at the end of a run before the program and its files are safe.
+// Where lam ends the script itself, no trap runs.
+func (c *carrier) holdTraps() (release func()) {
+	if c.HoldTerm == nil || c.Shell == nil || c.Script != nil || c.rules.Apply() {
+		return func() {}
+	}
+	return c.HoldTerm(c.Shell.Trapping(), c.resumes.Load)
+}
+
+// newGuard returns nil unless the call belongs to a script that starts again in every run.
+func (c *carrier) newGuard() *rerun.Guard {
+	if c.Shell == nil || c.Script != nil || c.step.Ledger.Job.ID == "" {
+		return nil
+	}
+	return &rerun.Guard{Space: c.space, Shell: c.Shell, Stdio: c.Stdio, Home: c.System.Home(), OnConflict: c.OnConflict, Afresh: c.Afresh, Quiet: c.Quiet}
+}
+
+func (c *carrier) exit(ctx context.Context) error {
+	return c.guard.Exit(ctx, rerun.MinCopyTime, c.resumes.Load())
+}
+
+// conclude turns the result of a call into a StopError if the script must not go on.
+func (c *carrier) conclude(ctx context.Context, status unix.WaitStatus, err error) error {
+	if c.Shell != nil && c.Script == nil && errors.As(err, &ledger.Refusal{}) && c.step == nil {
+		c.Say(rerun.StopAdvice)
+		return rerun.StopError{Err: err}
+	}
+	if c.guard != nil && errors.As(err, &storedError{}) {
+		return rerun.StopError{Err: errors.Join(err, c.restoreOutput(ctx), c.exit(ctx))}
+	}
+	return c.guard.Conclude(ctx, status, cmp.Or(err, c.exit(ctx)), c.restoreOutput)
+}

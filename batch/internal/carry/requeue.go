@@ -1,0 +1,135 @@
+package carry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lampause/lampause/batch/internal/host"
+	"github.com/lampause/lampause/batch/internal/machine"
+	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/image"
+)
+
+// prepareNextRun gives programs that run beside this one their time for a last
+// checkpoint: the request for another run ends all of them.
+func (d *driver) prepareNextRun(ctx context.Context, within time.Duration) {
+	begin := time.Now()
+	if d.step.Record.Status == nil {
+		d.guard.PrepareNextRun(ctx)
+	}
+	others, err := d.step.Saved(ctx)
+	for err == nil && len(others) > 0 && time.Since(begin) <= within {
+		time.Sleep(time.Second)
+		others, err = d.step.Saved(ctx)
+	}
+	if err != nil {
+		d.Say("programs beside this one: " + err.Error())
+	}
+	d.packSandbox()
+}
+
+// requeue asks for another run of the job.
+func (d *driver) requeue(ctx context.Context, orSuccessor bool) machine.RequeueResult {
+	if d.step.Ledger.Stopped() { // another run would end alike
+		return machine.Granted
+	}
+	before, err := d.queueErr, d.System.Requeue(ctx, false)
+	switch d.queueErr = err; {
+	case err == nil, errors.Is(err, system.ErrNoJob), errors.Is(err, system.ErrNoRequeue), errors.Is(err, system.ErrResubmit):
+		return machine.Granted
+	case errors.Is(err, system.ErrCancelled):
+		return machine.JobCancelled
+	}
+	result := machine.Unanswered
+	if errors.Is(err, system.ErrRequeueDisabled) {
+		result = machine.Refused
+	}
+	if result == machine.Refused && d.Successor != nil {
+		if !orSuccessor {
+			return result
+		}
+		if d.successor, err = d.Successor(ctx); err == nil {
+			return machine.SuccessorSubmitted
+		}
+		d.Successor, before = nil, nil // it may have been submitted all the same
+		d.Say("cannot submit a job that continues this one: " + err.Error())
+	}
+	if before == nil {
+		d.Say(fmt.Sprintf("the program is stored in %s, and the job is not run again: %v%s", d.step.Dir, d.queueErr, d.resumeHint()))
+	}
+	return result
+}
+
+// resumeHint tells people how another job resumes this one.
+func (c *carrier) resumeHint() string {
+	switch j := &c.step.Ledger.Job; {
+	case j.ID == "":
+		return ""
+	case c.Successor != nil && j.Number != "":
+		return fmt.Sprintf(" (lam resume %s continues it, or a job with %s=%s in its environment)", j.Number, system.JobVariable, j.ID)
+	default:
+		return j.ResumeHint()
+	}
+}
+
+// mostNodes bounds how many nodes are tried for a program that fails to restart.
+const mostNodes = 5
+
+// elsewhere has the job run again on another node when the program cannot go on here, as
+// processors and kernels differ. With several nodes, any of them may be the cause, whatever err says.
+func (c *carrier) elsewhere(ctx context.Context, err error) error {
+	r := &c.step.Record
+	several := c.Cluster || r.Cluster
+	if !several && !errors.Is(err, image.ErrMismatch) || ctx.Err() != nil || c.step.Ledger.Job.ID == "" || len(r.Unfit) == mostNodes {
+		return err
+	}
+	if several { // it may be that another program has the nodes, which would end with this run
+		if others, oerr := c.step.Saved(ctx); oerr != nil || len(others) > 0 {
+			return errors.Join(err, oerr)
+		}
+	}
+	r.Unfit = append(r.Unfit, host.Name())
+	if serr := errors.Join(c.restoreOutput(ctx), c.step.Save(), c.exit(ctx)); serr != nil {
+		return errors.Join(err, serr)
+	}
+	if rerr := c.System.Requeue(ctx, !several); rerr != nil {
+		return errors.Join(err, rerr)
+	}
+	if s, ok := c.System.(*system.Slurm); ok && errors.Is(err, image.ErrMismatch) {
+		s.RequestFeatures(ctx)
+	}
+	c.Say("tried again in another run: " + err.Error())
+	return system.ErrSaved
+}
+
+// keepShape has the next runs ask for the shape in which the program started, and returns that of this run.
+func (c *carrier) keepShape() system.Shape {
+	s, ok := c.System.(*system.Slurm)
+	if !ok {
+		return system.Shape{}
+	}
+	first := s.Shape()
+	if len(c.step.Record.Marks) > 0 {
+		first = c.step.Record.FirstShape()
+	}
+	if c.isJob() && !c.Cluster { // releases up to c984175b recorded no shape
+		first.Nodes = 1
+	}
+	s.KeepShape(first)
+	return s.Shape()
+}
+
+// allowRequeue does what the batch system needs while the job runs, to run it again.
+func (d *driver) allowRequeue(ctx context.Context) {
+	if err := d.System.Prepare(ctx); err != nil && d.Successor != nil {
+		d.tell("if the job cannot be requeued at its time limit, it continues as a new job: %v", err)
+	} else if err != nil {
+		d.step.Record.NotRequeued = err.Error()
+		d.Say("the job may not be run again when its time is over: " + err.Error())
+	}
+	if s, ok := d.System.(*system.Slurm); ok && s.OverrodeNoRequeue() {
+		d.Say("--no-requeue is overridden, as the job continues by a requeue; --lam-max-runs=1 ends it after one run")
+	}
+}

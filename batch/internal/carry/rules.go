@@ -1,0 +1,49 @@
+package carry
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/batch/internal/host"
+	"github.com/lampause/lampause/batch/internal/ledger"
+	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/job"
+)
+
+// This file has what a carrier does because of Rules.
+
+// adoptRules adapts the configuration to the batch system.
+func (c *carrier) adoptRules() error {
+	if c.rules = system.RulesOf(c.System); !c.rules.Apply() {
+		return nil
+	}
+	system.ShareSuccessor(c.System, ledger.SubmitOnce(c.Dir, c.System, func(id string) { c.tell("the job continues as %s", id) }))
+	if c.rules.Nodes > 1 {
+		c.Say(fmt.Sprintf("this job has %d nodes, but only processes on %s are protected: mpiexec does not use the other nodes, "+
+			"and what ssh, qrsh or pbsdsh start there is not checkpointed. Request one node", c.rules.Nodes, host.Name()))
+	}
+	// Jobs start in the home directory, and scripts change to the submit directory themselves.
+	home, submitted := host.HomeDir(), host.Resolved(c.System.Home())
+	if host.Resolved(c.Program.Dir) == home && c.System.Home() != "" && !job.Within(submitted, []string{home}) {
+		c.Scope.Dirs = append(slices.Clip(c.Scope.Dirs), submitted)
+	}
+	return c.openSandbox()
+}
+
+// endsRun reports whether the canary is to die of s, as it does of SIGTERM.
+func (c *carrier) endsRun(s unix.Signal) bool { return c.rules.Apply() && c.System.Warns(s) }
+
+// checkSuccessor keeps a successor from starting its script again over the results, if the checkpoints are gone.
+func (cfg *Config) checkSuccessor(j system.Job) error {
+	if !j.Successor || cfg.Script == nil || !cfg.Script.IsJob() {
+		return nil
+	}
+	if _, err := os.Stat(filepath.Join(cfg.Dir, j.ID, ledger.CallsName)); err != nil {
+		return system.Unsuitable{Err: fmt.Errorf("cannot continue %s: it has ended, or this node does not see its checkpoints (choose a shared --lam-dir): %w", j.ID, err)}
+	}
+	return nil
+}

@@ -1,0 +1,190 @@
+package carry
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/lampause/lampause/batch/internal/host"
+	"github.com/lampause/lampause/batch/internal/ledger"
+	"github.com/lampause/lampause/batch/internal/machine"
+	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
+)
+
+// saver takes the checkpoints of a run, one at a time. The step's record belongs to a checkpoint under way.
+type saver struct {
+	*carrier
+	done      chan saved // nil while none is under way
+	cancel    context.CancelFunc
+	suspended atomic.Bool            // as machine.State.Suspended
+	losses    <-chan job.JournalLoss // nil without a journal
+
+	count    int       // that succeeded
+	newest   job.Epoch // that the next run would resume from
+	final    job.Epoch // the one that has ended the program; 0 for none
+	oomKills int       // host.OOMKills at the newest one
+	failure  string    // why the latest one failed, without numbers: they change
+	notes    []string  // on files, already reported
+}
+
+// saved is the result of a checkpoint.
+type saved struct {
+	Saved
+	last     bool
+	oomKills int
+	err      error
+}
+
+// begin starts a checkpoint. The guard's copies follow it, for up to copyTime.
+func (s *saver) begin(ctx context.Context, last bool, copyTime time.Duration) {
+	s.repair(ctx)
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan saved, 1)
+	s.done, s.cancel = done, cancel
+	go func() {
+		defer cancel()
+		r := s.save(ctx, last)
+		if r.err == nil && !last {
+			s.guard.Observe(ctx, copyTime)
+		}
+		done <- r
+	}()
+}
+
+// join waits for the checkpoint under way, if there is one.
+func (s *saver) join(abort bool) machine.Checkpointed {
+	if s.done == nil {
+		return machine.Checkpointed{Failed: true}
+	}
+	if abort {
+		s.cancel()
+	}
+	r := <-s.done
+	if s.done = nil; abort && r.err != nil {
+		return machine.Checkpointed{Failed: true, Aborted: true}
+	}
+	return s.record(r)
+}
+
+// errSuspended refuses a checkpoint between SIGTSTP and SIGCONT: nothing would continue the restored program.
+var errSuspended = errors.New("the job is being suspended")
+
+// save takes a checkpoint.
+func (s *saver) save(ctx context.Context, last bool) saved {
+	var m ledger.Mark
+	var kills int
+	if last {
+		defer s.streams.HoldEnds()()
+	}
+	_, relayed := s.program.(Remains) // on several nodes: mpirun has to finish its write, whatever the reader does
+	s.streams.SetEager(relayed)
+	defer s.streams.SetEager(false)
+	took := wait.Stopwatch()
+	got, err := s.program.Checkpoint(ctx, s.images, last, Hooks{
+		Standing: func(printed string) (err error) {
+			if !last && s.suspended.Load() {
+				return errSuspended
+			}
+			s.streams.SetEager(false)
+			if s.disturbed() {
+				return errTerminated
+			}
+			if m, err = s.streams.Mark(); err != nil {
+				return err
+			}
+			kills = host.OOMKills()
+			m.Ran, m.Node, m.Last, m.Printed = s.ran(), host.Name(), last, printed
+			m.Temp, m.Time = true, time.Now()
+			return nil
+		},
+		Outside:       func(files []undo.OutsideFile) { m.Outside = files },
+		Repeats:       func() { m.Repeats = true },
+		RepeatsStderr: func() { m.RepeatsStderr = true },
+		Written: func(e job.Epoch, bytes int64) error {
+			m.Bytes, m.InputFile = bytes, s.streams.IdentifyInput(ctx)
+			s.keepReads(ctx)
+			s.streams.Extend(&m, e)
+			if err := s.streams.Keep(ctx, &m); err != nil {
+				return err
+			}
+			if err := s.streams.CheckInherited(ctx, &m); err != nil {
+				return err
+			}
+			if s.step.Record.Marks == nil {
+				s.step.Record.Marks = map[job.Epoch]ledger.Mark{}
+			}
+			if s.backup.Damaged() {
+				return errors.New("files were removed from " + s.step.Ledger.Dir + " meanwhile")
+			}
+			s.step.Record.Marks[e], s.step.Record.Rescued = m, 0
+			return s.step.Save()
+		},
+	})
+	// A suspension must not widen the interval and the margin; 0 would mean that nothing was measured.
+	got.Took = min(got.Took, max(took(), time.Millisecond))
+	return saved{Saved: got, last: last, oomKills: kills, err: err}
+}
+
+var numbers = regexp.MustCompile(`[0-9]+(\.[0-9])?([kMGT]?B)?`)
+
+// record reports the result of a checkpoint, and removes those that it supersedes.
+func (s *saver) record(r saved) machine.Checkpointed {
+	if r.err != nil {
+		s.recordFailure(r.err)
+		return machine.Checkpointed{Failed: true, Disturbed: errors.Is(r.err, errTerminated)}
+	}
+	rec, cost := &s.step.Record, r.Stall
+	s.count, s.oomKills, s.failure, rec.NotCheckpointed = s.count+1, r.oomKills, "", ""
+	if s.newest = r.Epoch; r.Rebuilt {
+		s.tell("--preflight: checkpoint %d was taken and rebuilt", r.Epoch)
+	}
+	for _, n := range r.Notes {
+		if !slices.Contains(s.notes, n) {
+			s.notes = append(s.notes, n)
+			s.Say(n)
+		}
+	}
+	if r.last {
+		s.final, cost = r.Epoch, r.Took
+		s.tell("checkpoint %d after %s: %s, %s of it new, in %v",
+			r.Epoch, short(s.ran()), job.SizeText(max(r.Bytes, r.New)), job.SizeText(r.New), r.Took.Round(time.Millisecond))
+	}
+	if r.Files.Key != "" {
+		rec.Files = r.Files
+	}
+	s.account(cost)
+	s.room.stop()
+	if err := errors.Join(s.step.Keep(ledger.Kept), s.step.Save(), journal.ReleaseStart(rec.Files)); err != nil {
+		s.Say("old checkpoints stay: " + err.Error())
+	}
+	s.backup.Refresh()
+	if !r.last || s.Cluster { // on one node, the last image is checked only by the next run
+		s.room.start(s.images, r.Epoch, max(r.Bytes, r.New))
+	}
+	return machine.Checkpointed{Took: r.Took, New: r.New}
+}
+
+// recordFailure says each reason once. The end of the program and the loss of its nodes have their own messages.
+func (s *saver) recordFailure(err error) {
+	if errors.Is(err, errSuspended) || errors.Is(err, ErrLost) || ignoreEnded(err) == nil {
+		return
+	}
+	why := numbers.ReplaceAllString(err.Error(), "")
+	if host.IsFull(err) {
+		if why = "full"; s.Cluster {
+			s.room.afterRefusal(s.images, s.step)
+		}
+	}
+	if why != s.failure {
+		s.Say("not checkpointed: " + err.Error())
+	}
+	s.failure, s.step.Record.NotCheckpointed = why, err.Error()
+	s.account(0)
+	_ = s.step.Save() // the log has it, too
+}

@@ -1,0 +1,20 @@
+package commands
+
+import (
+	"context"
+
+	"github.com/lampause/lampause/batch/internal/slurm"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/hostfile"
+)
+
+// Allocation is what lam doctor needs of a [slurm.Allocation].
+type Allocation interface {
+	Nodes() (nodes []hostfile.Entry, launcher []string)
+	Launcher(ctx context.Context, program string, ranks int) ([]string, error)
+}
+
+// NewAllocation returns the Slurm job in which this process runs.
+func NewAllocation(in *cmdline.Invocation) *slurm.Allocation {
+	return &slurm.Allocation{Env: in.Env, Note: in.Note, Process: in.Process}
+}

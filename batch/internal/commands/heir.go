@@ -1,0 +1,44 @@
+package commands
+
+import (
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lampause/lampause/batch/internal/slurm"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/hosts"
+)
+
+// newHeir is the command that a node of lam srun runs when lam srun is gone before its program has ended.
+func newHeir(in *cmdline.Invocation) *cobra.Command {
+	var requeue, noMajority bool
+	cmd := &cobra.Command{
+		Use: "heir NODE OUTPUT MESSAGES STORED [" + hosts.Leaving + "]", Hidden: true, Args: cobra.RangeArgs(4, 5),
+		Short: "Follow the program of a lam srun that is gone to its end",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			h := slurm.Heir{Allocation: NewAllocation(in), Script: job.NodeID(args[0]), Output: args[1], Dir: args[3]}
+			if noMajority {
+				return h.NoMajority(cmd.Context())
+			}
+			said, err := h.Create(args[2], os.O_APPEND)
+			if err != nil {
+				return err
+			}
+			defer func() { _ = said.Close() }()
+			in.Stderr = said
+			if h.Client, err = in.Client(); err != nil {
+				return err
+			}
+			h.Client.Old = false
+			if requeue {
+				return h.Requeue(cmd.Context(), len(args) == 5)
+			}
+			return h.Run(cmd.Context(), len(args) == 5)
+		},
+	}
+	cmd.Flags().BoolVar(&requeue, "requeue", false, "the program is the batch script: store it and requeue the job")
+	cmd.Flags().BoolVar(&noMajority, "no-majority", false, "the cluster does not answer: requeue the job if Slurm has lost NODE")
+	return cmd
+}

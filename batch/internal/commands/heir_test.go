@@ -1,0 +1,142 @@
+package commands
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/lampause/lampause/batch/internal/ledger"
+	"github.com/lampause/lampause/internal/check/controltest"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/job"
+)
+
+// scontrol plays the command of Slurm for a job that runs.
+const scontrol = `#!/bin/sh
+case "$1 $2" in
+"show job") echo JobState=RUNNING Restarts=0 StartTime=2026-01-01T00:00:00 EndTime=Unknown ;;
+requeue*) echo "$2" >"${0%/*}/requeued" ;;
+esac
+`
+
+// store puts a program with a checkpoint into a directory.
+func store(t *testing.T, step string) {
+	t.Helper()
+	epoch := filepath.Join(step, "cluster", "1")
+	for _, err := range []error{
+		os.MkdirAll(filepath.Join(epoch, "pod0"), 0o700),
+		os.WriteFile(filepath.Join(epoch, "COMMITTED"), nil, 0o600),
+		os.WriteFile(filepath.Join(step, "step.json"), []byte(`{"cluster": true, "runs": [{}], "marks": {"1": {}}}`), 0o600),
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// TestHeir is what goes on for a task of an array whose script is lost, with its directory. It
+// gives back what belongs to this task alone, and only once the program has ended.
+func TestHeir(t *testing.T) {
+	for name, c := range map[string]struct {
+		script string    // state of its node in the end
+		state  job.State // of the program when its output has ended
+		lost   bool      // the cluster does not answer
+		ends   bool
+		code   int  // of the program
+		stored bool // it is, and the job is run again
+		beside bool // another program of the job has not ended
+		held   bool // and somebody attends it
+	}{
+		"all goes well":       {script: "dead", state: job.Done, ends: true},
+		"the script is back":  {script: "alive", state: job.Done},
+		"that is not certain": {script: "suspect", state: job.Done},
+		"the program goes on": {script: "dead", state: job.Running},
+		"no answer":           {script: "dead", state: job.Done, lost: true},
+		"no spare is left":    {script: "dead", state: job.Failed, ends: true, code: job.ExitCheckpoint},
+		"and it is stored":    {script: "dead", state: job.Failed, ends: true, code: job.ExitCheckpoint, stored: true},
+		"others have not":     {script: "dead", state: job.Done, ends: true, stored: true, beside: true},
+		"they are attended":   {script: "dead", state: job.Done, ends: true, beside: true, held: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var halted atomic.Bool
+			mux := http.NewServeMux()
+			answer := func(path string, v any) {
+				mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { controltest.JSON(w, v) })
+			}
+			answer("/", struct{}{})
+			answer("GET /v1/nodes", []control.Node{{Node: "n1", State: c.script}, {Node: "n2", State: "alive"}})
+			answer("GET /v1/jobs/1", control.JobDetail{Job: control.Job{Job: 1, State: c.state}})
+			answer("GET /v1/jobs/1/wait", control.Ended{ExitCode: c.code})
+			answer("GET /v1/jobs/1/protection", control.Protection{Ended: true})
+			mux.HandleFunc("GET /v1/jobs", func(w http.ResponseWriter, _ *http.Request) {
+				if c.lost {
+					controltest.Refuse(w, http.StatusInternalServerError, job.ExitInternal, "no idea")
+					return
+				}
+				controltest.JSON(w, []control.Job{{Job: 1}})
+			})
+			mux.HandleFunc("GET /v1/jobs/1/output", func(w http.ResponseWriter, _ *http.Request) {
+				controltest.Frames(w, job.Output{FD: 1, Data: []byte("42\n")})
+				controltest.End(w)
+			})
+			mux.HandleFunc("POST /v1/halt", func(w http.ResponseWriter, _ *http.Request) {
+				halted.Store(true)
+				controltest.JSON(w, control.Halted{})
+			})
+			runtime, submitted, bin := controltest.Runtime(t), t.TempDir(), t.TempDir()
+			controltest.Serve(t, runtime, "n2", mux)
+			if err := os.WriteFile(bin+"/scancel", []byte("#!/bin/sh\necho \"$@\" >"+bin+"/cancelled\n"), 0o700); err != nil { //nolint:gosec // a program
+				t.Fatal(err)
+			}
+			if err := os.WriteFile(bin+"/scontrol", []byte(scontrol), 0o700); err != nil { //nolint:gosec // a program
+				t.Fatal(err)
+			}
+			lamDir := filepath.Join(submitted, ".lam")
+			step := filepath.Join(lamDir, "slurm-100_7", "a")
+			if c.stored {
+				store(t, step)
+			}
+			if c.beside {
+				store(t, step+".2")
+			}
+			if c.held {
+				store(t, step)
+				defer ledger.Attended(step + ".2")()
+			}
+			t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+			env := map[string]string{
+				"LAM_RUNTIME_DIR": runtime, "LAM_STATE_DIR": runtime, "SLURM_SUBMIT_DIR": submitted,
+				"SLURM_JOB_ID": "100", "SLURM_ARRAY_JOB_ID": "100", "SLURM_ARRAY_TASK_ID": "7",
+			}
+			heir := newHeir(&cmdline.Invocation{
+				Stdin:    strings.NewReader(""),
+				Output:   cmdline.Output{Stdout: io.Discard, Stderr: io.Discard},
+				Settings: cmdline.Settings{Env: paths.Env{Get: func(key string) string { return env[key] }, UID: 1500, Temp: "/nonexistent"}},
+			})
+			heir.SetContext(t.Context())
+			err := heir.RunE(heir, []string{"n1", "/nonexistent/out.lam", "/nonexistent/slurm.out", step})
+			said, _ := os.ReadFile(filepath.Join(submitted, "slurm.out"))
+			cancelled, _ := os.ReadFile(bin + "/cancelled")
+			requeued, _ := os.ReadFile(bin + "/requeued")
+			if c.ends != (err == nil) || c.ends != halted.Load() || (c.ends && !c.stored && !c.held) != (string(cancelled) == "100_7\n") || c.stored != (string(requeued) == "100_7\n") {
+				t.Errorf("error %v, halted %v, cancelled %q, requeued %q: %s", err, halted.Load(), cancelled, requeued, said)
+			}
+			if out, err := os.ReadFile(filepath.Join(submitted, "out.lam")); !c.lost && string(out) != "42\n" {
+				t.Errorf("output %q: %v", out, err)
+			}
+			if rest, err := os.ReadFile(step + "/rest.1"); c.held && string(rest) != "42\n" {
+				t.Errorf("left for the next run: %q, %v", rest, err)
+			}
+			if c.ends && !strings.Contains(string(said), fmt.Sprintf("has ended with %d,", c.code)) {
+				t.Errorf("said %q", said)
+			}
+		})
+	}
+}

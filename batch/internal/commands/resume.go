@@ -1,0 +1,94 @@
+package commands
+
+import (
+	"path/filepath"
+	"regexp"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/lampause/lampause/batch/internal/catalog"
+	"github.com/lampause/lampause/batch/internal/script"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/cmdline/progress"
+	"github.com/lampause/lampause/job"
+)
+
+// Resume submits the batch job again that the arguments of lam resume name. If JOB is no batch job, Resume
+// calls inCluster with that word.
+func (b Jobs) Resume(cmd *cobra.Command, args []string, inCluster func(word string) error) error {
+	var o options
+	own, ctx := o.scriptFlags(), cmd.Context()
+	siteFlag := func(name, _ string) bool { return script.SiteFlag(ctx, name, "-") }
+	c, err := script.Parse(args, own, siteFlag)
+	if err != nil || len(c.Script) == 0 {
+		return cmdline.Usage("missing JOB: lam resume JOB [OPTIONS]")
+	}
+	word := c.Script[0]
+	if c, err = script.Parse(slices.Concat(args[:len(args)-len(c.Script)], c.Script[1:]), own, siteFlag); err == nil {
+		err = own.Parse(c.Own)
+	}
+	if err != nil {
+		return cmdline.FlagError(cmd, err)
+	}
+	s := findBatch(b.in, o.dir)
+	jobs, err := b.findNamed(ctx, s, word)
+	if err != nil {
+		return err
+	}
+	if len(jobs) == 0 {
+		return inCluster(word)
+	}
+	if len(jobs) > 1 {
+		return cmdline.Usage("job %s is an array: name one task, such as %s (`lam job %[1]s` lists them)", word, jobs[len(jobs)-1].ID)
+	}
+	return b.resubmit(cmd, s, jobs[0], &o, c)
+}
+
+// resubmit submits a batch job again, with the options of c. given has lam's part of them.
+func (b Jobs) resubmit(cmd *cobra.Command, s *catalog.Survey, j *catalog.Job, given *options, c script.Command) error {
+	sub := &script.Submission{Command: c, Stdout: b.in.Stdout, Stderr: b.in.Stderr, Warn: func(text string) { b.in.Note("%s", text) }}
+	r, err := j.Request(sub.Warn)
+	if err != nil {
+		return cmdline.Usage("cannot resume %s: %v", j.ID, err)
+	}
+	if given.afresh || given.onConflict != job.ConflictRefuse {
+		r.Flags, r.Env = slices.DeleteFunc(r.Flags, conflictChoice.MatchString), slices.DeleteFunc(r.Env, conflictChoice.MatchString)
+	}
+	var o options
+	if err := o.parseScriptFlags(cmd, b.in.Settings, o.scriptFlags(), slices.Concat(r.Flags, c.Own)); err != nil {
+		return err
+	}
+	if dir := filepath.Dir(j.Dir); !filepath.IsAbs(o.dir) || cmdline.ResolvePath(o.dir) != dir { // else the job keeps the path that it knows
+		if err := o.flags.Set("lam-dir", dir); err != nil {
+			return err
+		}
+	}
+	if o.spares > 0 {
+		sub.Options = append([]string{"--no-kill"}, sub.Options...)
+	}
+	if r.Flags = o.args(); r.Plain {
+		r.Variables = asPresets(&o)
+	}
+	sub.Accepted = func(id, _ string) {
+		if c := j.Checkpoint; c != nil && !o.quiet && progress.On(b.in.Stderr, "any") != nil {
+			b.in.Note("job %s will continue job %s from checkpoint %d, taken %s ago; `lam job %[1]s` shows it", id, j.ID, c.Epoch, spanText(c.Age))
+		}
+	}
+	return passExit(s.Resume(cmd.Context(), j, r, sub))
+}
+
+// conflictChoice matches the flags and variables that exclude each other.
+var conflictChoice = regexp.MustCompile(`(?i)^(--|LAM_BATCH_)(start.afresh|keep.changed|set.aside.changed)\b`)
+
+// asPresets returns options as variables, for a script that calls lam itself. It knows its directory.
+func asPresets(o *options) (variables []string) {
+	_ = o.flags.ParseAll(o.args(), func(f *pflag.Flag, value string) error { //nolint:errcheck // they have been parsed
+		if f.Name != "lam-dir" {
+			variables = append(variables, presetKey(f)+"="+value)
+		}
+		return nil
+	})
+	return variables
+}

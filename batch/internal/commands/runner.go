@@ -1,0 +1,202 @@
+package commands
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/batch/internal/carry"
+	"github.com/lampause/lampause/batch/internal/catalog"
+	"github.com/lampause/lampause/batch/internal/ledger"
+	"github.com/lampause/lampause/batch/internal/rerun"
+	"github.com/lampause/lampause/batch/internal/slurm"
+	"github.com/lampause/lampause/batch/internal/solo"
+	"github.com/lampause/lampause/batch/internal/streams"
+	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/cmdline/fileflags"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/mask"
+	"github.com/lampause/lampause/internal/state/helper"
+	"github.com/lampause/lampause/job"
+)
+
+// runner is one call of lam protect, lam srun or lam batch: it runs a program for one run of its job.
+type runner struct {
+	*cmdline.Invocation
+	opts options
+
+	cluster *slurm.OnNodes // of a program on several nodes; nil: it runs here
+	script  carry.Script   // nil unless the program is the whole batch script
+	launch  carry.Launch   // of srun
+
+	rules    system.Rules // of the batch system, once carry has run
+	carried  bool         // carry.Run was called
+	killedBy unix.Signal  // that has ended the script
+}
+
+// isJob reports whether the program is the job's own script.
+func (r *runner) isJob() bool { return r.script != nil && r.script.IsJob() }
+
+// batch runs the program of one call in a batch script.
+func (r *runner) batch(ctx context.Context, argv []string) error {
+	script := os.Getppid()
+	signals := solo.TakeSignals()
+	defer signal.Stop(signals)
+	// The reader of our output may end before us, which must not end us. SIGPIPE is
+	// caught, not ignored: the program would inherit that.
+	unheard := make(chan os.Signal, 1)
+	signal.Notify(unheard, unix.SIGPIPE)
+	defer signal.Stop(unheard)
+	if r.opts.stdio == "" {
+		link := &rerun.Link{Stdio: streams.Stdio{os.Stdin, os.Stdout, os.Stderr}}
+		if r.script != nil {
+			link.Outputs = system.ScriptOutputs(r.Env.Get)
+		}
+		var closed []string
+		if r.cluster == nil {
+			link.Inherited, closed = streams.Inherit()
+		}
+		for _, text := range closed {
+			r.Note("%s", text)
+		}
+		result, err := r.carry(ctx, argv, signals, link)
+		if result.Saved && r.rules.Leader != 0 {
+			return r.exitJob(ctx, result.ExitCode())
+		}
+		if result.Saved && result.InJob && !r.isJob() { // the script must not go on to its next line
+			awaitEnd(script)
+		}
+		if result.Stop {
+			r.Note("%v", err)
+			return stopScript(ctx, result.Code)
+		}
+		if err != nil {
+			return err
+		}
+		return cmdline.Ended(result.ExitCode())
+	}
+	link, err := rerun.Take(ctx, r.opts.stdio, signals)
+	if err != nil {
+		return err
+	}
+	result, err := r.carry(ctx, argv, signals, link)
+	if err != nil {
+		r.Note("%v", err)
+	}
+	return errors.Join(link.Report(result), cmdline.Ended(result.ExitCode()))
+}
+
+// carry runs the program with the streams of link.
+func (r *runner) carry(ctx context.Context, argv []string, signals chan os.Signal, link *rerun.Link) (result rerun.Result, err error) {
+	sys, err := r.opts.batchSystem(ctx, r.Env.Get)
+	if r.opts.afresh && r.opts.onConflict != job.ConflictRefuse {
+		err = cmdline.Usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
+	}
+	if err != nil {
+		return rerun.Result{Code: apierror.ExitCode(err)}, err
+	}
+	if r.rules = system.RulesOf(sys); r.rules.HasSandbox() && !r.opts.given("lam-interval") {
+		r.opts.interval = system.SandboxInterval
+	}
+	wd, err := os.Getwd()
+	dir := ""
+	if err == nil {
+		dir, err = r.directory(sys, wd)
+	}
+	if err != nil {
+		return rerun.Result{Code: apierror.ExitCode(err)}, err
+	}
+	if why := kernel.CanCheckpoint(); why != nil {
+		if err = r.mayRunPlain(ctx, sys, dir, argv, why); err == nil {
+			catalog.Unprotected(ctx, r.Env.Get, sys, dir, why)
+			p := r.launch.Of(job.Program{Argv: argv, Env: os.Environ()}, 0)
+			result.Code, err = solo.RunPlain(ctx, p.Argv, p.Env, link.Stdio, signals, why)
+		}
+		if err != nil {
+			result.Code = apierror.ExitCode(err)
+		}
+		return result, err
+	}
+	engine := carry.Engine(solo.Engine{})
+	if r.cluster != nil {
+		r.Stderr = link.Stdio[2]
+		r.cluster.Hear(signals, link.Stdio[1])
+		engine = r.cluster
+	}
+	r.carried = true
+	status, err := carry.Run(ctx, r.tracker(dir).Attach(ctx, carry.Config{
+		System: sys, Engine: engine, Cluster: r.cluster != nil, Dir: dir, Name: r.opts.name, Script: r.script,
+		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd}, Launch: r.launch,
+		Stdio: link.Stdio, Outputs: link.Outputs, Interval: r.opts.interval, Margin: r.opts.margin, Signals: signals, Quiet: r.opts.quiet,
+		Policy: job.FilePolicy(r.opts.files), Scope: r.opts.scope, Limits: r.opts.limits, OnConflict: r.opts.onConflict, Afresh: r.opts.afresh, Preflight: r.opts.preflight, Caller: link.Caller, Inherited: link.Inherited,
+		Shell: rerun.FindShell(cmp.Or(link.Caller, os.Getpid())), HoldTerm: solo.HoldTerm, OldPrograms: helper.Dirs(r.Env.Get),
+		Say: func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it
+	}))
+	switch stop := errors.As(err, &rerun.StopError{}); {
+	case errors.Is(err, system.ErrSaved):
+		j, jerr := sys.Job(ctx)
+		return rerun.Result{Saved: true, InJob: jerr != nil || j.ID != ""}, nil //nolint:nilerr // only a batch system fails to answer
+	case errors.As(err, &ledger.Refusal{}):
+		return rerun.Result{Code: job.ExitConflict, Stop: stop}, err
+	case err != nil:
+		return rerun.Result{Code: apierror.ExitCode(err), Stop: stop}, fileflags.Explain(err, "  --start-afresh       "+afreshHelp)
+	case r.isJob() && status.Signaled():
+		r.killedBy = status.Signal()
+	}
+	return rerun.Result{Code: solo.ExitCode(status)}, nil
+}
+
+// mayRunPlain refuses to run a program without checkpoints if it needs them, or if it would start
+// again from the beginning, over the files of an earlier run.
+func (r *runner) mayRunPlain(ctx context.Context, s system.System, dir string, argv []string, why error) error {
+	if r.cluster != nil || r.opts.preflight {
+		return cmdline.WithExit(job.ExitConfig, fmt.Errorf("cannot protect the job: %w", why))
+	}
+	stored, err := ledger.HasStored(ctx, s, dir, argv)
+	if stored {
+		return cmdline.WithExit(job.ExitConfig, fmt.Errorf("cannot continue the job that is stored in %s: %w", dir, why))
+	}
+	return err
+}
+
+// directory returns where checkpoints are kept.
+func (r *runner) directory(s system.System, wd string) (string, error) {
+	if r.opts.dir != "" {
+		return filepath.Abs(r.opts.dir)
+	}
+	if home := s.Home(); home != "" && (r.script == nil || unix.Access(home, unix.W_OK) == nil) { // sbatch --chdir
+		wd = home
+	}
+	return mask.Reach(filepath.Join(wd, ".lam")), nil
+}
+
+// stopScript ends the script that has called us, and then this command, with an exit code.
+func stopScript(ctx context.Context, code int) error {
+	solo.Terminate(ctx, rerun.FindShell(os.Getpid()).Shells(), code)
+	return cmdline.Ended(code)
+}
+
+// awaitEnd waits for the end of the script, whose run is about to be ended.
+func awaitEnd(script int) {
+	for os.Getppid() == script {
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+// tracker returns what records a run whose checkpoints are below dir.
+func (r *runner) tracker(dir string) *catalog.Tracker {
+	t := &catalog.Tracker{Getenv: r.Env.Get, Whole: r.isJob()}
+	if t.Whole {
+		t.Flags = append(r.opts.args(), "--lam-dir="+dir)
+	}
+	return t
+}

@@ -1,0 +1,39 @@
+package machine
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/lampause/lampause/batch/internal/system"
+)
+
+// started returns a run that has so much time left.
+func started(p Policy, left time.Duration) State {
+	p.Form, p.Interval, p.InJob, p.TimeLeft = Script{}, time.Hour, true, system.Unlimited
+	s, _ := Step(New(p), 0, Started{})
+	s, _ = Step(s, 0, Answer{Answered: true, Outlook: system.Outlook{Left: left}})
+	return s
+}
+
+// A run that is shorter than the margin still computes.
+func TestShortLimit(t *testing.T) {
+	s := started(Policy{MustExit: true}, 10*time.Second)
+	if wait, last := s.next(); wait != 5*time.Second || !last {
+		t.Errorf("checkpoint after %v, last: %v", wait, last)
+	}
+}
+
+func TestStuckJobIsNotRequeuedForEver(t *testing.T) {
+	for _, c := range []struct {
+		repeats      bool
+		fails, saves int
+		stuck        bool
+	}{{true, 1, 0, true}, {false, 1, 0, false}, {true, 0, 0, false}, {true, 1, 1, false}} {
+		s := started(Policy{Repeats: c.repeats}, time.Hour)
+		s.phase, s.checkpoints.fails, s.checkpoints.count = stopping, c.fails, c.saves
+		if _, actions := Step(s, time.Hour, Stopped{Progress: true}); slices.Contains(actions, Action(Requeue{})) == c.stuck {
+			t.Errorf("%+v: %#v", c, actions)
+		}
+	}
+}

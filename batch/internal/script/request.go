@@ -1,0 +1,147 @@
+package script
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/url"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lampause/lampause/batch/internal/host"
+	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/job"
+)
+
+// Request is what it takes to submit a job of Slurm again.
+type Request struct {
+	Settings
+	Text  string // not sealed
+	Args  []string
+	Plain bool // the script is not protected as a whole, and calls lam itself
+}
+
+// MarshalText implements encoding.TextMarshaler. Unlike JSON's strings, it keeps bytes that are no UTF-8.
+func (r *Request) MarshalText() ([]byte, error) {
+	v := r.values()
+	v["text"], v["arg"], v["plain"] = []string{r.Text}, r.Args, []string{strconv.FormatBool(r.Plain)}
+	return []byte(v.Encode()), nil
+}
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (r *Request) UnmarshalText(text []byte) error {
+	v, err := url.ParseQuery(string(text))
+	*r = Request{settingsOf(v), v.Get("text"), v["arg"], v.Get("plain") == "true"}
+	return err
+}
+
+// RequestOf returns the request of the job whose batch script is process pid, or an ancestor of it. showJob
+// returns the output of "scontrol show job", which has the options of a job that lam has not submitted.
+func RequestOf(pid int, showJob func() (string, error)) (*Request, error) {
+	for _, pid := range slices.Backward(host.Lineage(pid)) {
+		argv := commandLine(pid)
+		if !slices.ContainsFunc(argv, func(word string) bool { return filepath.Base(word) == spoolName }) {
+			continue
+		}
+		s, err := Open(argv)
+		if err != nil {
+			return nil, err
+		}
+		if !s.whole {
+			return nil, errors.New("the batch script is too large to be kept")
+		}
+		env, err := procfs.Environ(pid)
+		if err != nil {
+			return nil, err
+		}
+		r := &Request{Settings: s.Settings, Text: s.text, Args: s.args, Plain: true}
+		if r.Env = append(r.Env, env...); r.Dir == "" {
+			var record string
+			record, err = showJob()
+			r.adopt(record)
+		}
+		return r, err
+	}
+	return nil, errors.New("found no batch script among the job's processes")
+}
+
+// InstalledRequest returns as much of a request as Install has stored in dir, for the program p.
+//
+// Expected errors: those of reading.
+func InstalledRequest(dir string, p job.Program) (*Request, error) {
+	text, err1 := statefile.Read(filepath.Join(dir, spoolName), largestScript)
+	paths, err2 := statefile.Read(filepath.Join(dir, pathsName), statefile.Small)
+	env, err3 := plainEnv(dir)
+	if err := cmp.Or(err1, err2, err3); err != nil {
+		return nil, err
+	}
+	r := &Request{Text: string(text), Settings: Settings{Env: env.list(), Options: []string{"--chdir=" + p.Dir}}}
+	_, r.Path, _ = strings.Cut(string(paths), "\x00")
+	at := slices.IndexFunc(p.Argv, func(word string) bool { return word == r.Path || filepath.Base(word) == spoolName })
+	if at < 0 {
+		return nil, fmt.Errorf("%s is not the script of a job of Slurm: %w", dir, fs.ErrNotExist)
+	}
+	r.Args = p.Argv[at+1:]
+	r.adopt("")
+	return r, nil
+}
+
+// adopt sets the options that the job's variables and Slurm's record of it show.
+func (r *Request) adopt(record string) {
+	env := parseEnv(r.Env)
+	field := func(pattern string) string {
+		if m := regexp.MustCompile(`(?m)^ *` + pattern).FindStringSubmatch(record); m != nil && m[1] != "(null)" {
+			return m[1]
+		}
+		return ""
+	}
+	values := variables{
+		"time": field(`RunTime=\S+ TimeLimit=(\S+)`), "constraint": field(`Features=(\S+)`), "licenses": field(`OverSubscribe=.* Licenses=(\S+)`),
+		"chdir": field(`WorkDir=(.*)`), "input": field(`StdIn=(.*)`), "output": field(`StdOut=(.*)`), "error": field(`StdErr=(.*)`),
+		"partition": env["SLURM_JOB_PARTITION"], "account": env["SLURM_JOB_ACCOUNT"], "qos": env["SLURM_JOB_QOS"],
+		"reservation": env["SLURM_JOB_RESERVATION"], "nodes": env["SLURM_JOB_NUM_NODES"], "ntasks": env["SLURM_NTASKS"],
+		"ntasks-per-node": env["SLURM_NTASKS_PER_NODE"], "cpus-per-task": env["SLURM_CPUS_PER_TASK"],
+		"job-name": field(`JobId=.*? JobName=(.*)`), "mem": env["SLURM_MEM_PER_NODE"], "mem-per-cpu": env["SLURM_MEM_PER_CPU"],
+	}
+	if values["error"] == values["output"] {
+		delete(values, "error")
+	}
+	if values["mem"] != "" {
+		delete(values, "mem-per-cpu")
+	}
+	maps.DeleteFunc(values, func(_, value string) bool { return value == "" })
+	for _, o := range values.list() {
+		r.Options = append(r.Options, "--"+o)
+	}
+	if field(`OverSubscribe=(\S+)`) == "NO" {
+		r.Options = append(r.Options, "--exclusive")
+	}
+	if env["SLURM_OVERCOMMIT"] != "" {
+		r.Options = append(r.Options, "--overcommit")
+	}
+	r.Dir = env["SLURM_SUBMIT_DIR"]
+}
+
+// drop removes options from the command line and from the script.
+func (r *Request) drop(names ...string) {
+	r.Options, r.Text = without(r.Options, names...), withoutDirectives(r.Text, names...)
+}
+
+// Task returns the job's index in its array; "" for none.
+func (r *Request) Task() string { return parseEnv(r.Env)["SLURM_ARRAY_TASK_ID"] }
+
+// Name returns the job's name. With --export=NONE no variable has it.
+func (r *Request) Name() string {
+	env := parseEnv(r.Env)
+	return cmp.Or(env["SLURM_JOB_NAME"], r.value("--job-name", "-J"), env["SBATCH_JOB_NAME"], filepath.Base(cmp.Or(r.Submitted, r.Path, "sbatch")))
+}
+
+func (r *Request) value(long, short string) string {
+	return lastValue(append(directives(r.Text), r.Options...), long, short)
+}

@@ -1,0 +1,45 @@
+// Package slurm runs the program of lam srun in a Slurm allocation. On one node that is a single job
+// step (Allocation.Step). On several it is a cluster with a task on each node (OnNodes), in which
+// another node takes over if that of the batch script dies (Heir). Package carry carries the program
+// from one allocation to the next.
+package slurm
+
+import (
+	"strconv"
+
+	"github.com/lampause/lampause/batch/internal/rerun"
+	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/mpirun"
+)
+
+// Allocation is the Slurm job in which this process runs.
+type Allocation struct {
+	Env  paths.Env
+	Note func(format string, args ...any) // prints a line for the user
+	// Process describes this process to mpirun, and catches signals until release is called.
+	Process func(name string) (p mpirun.Process, release func(), err error)
+}
+
+// system returns the client of Slurm's controller.
+func (a *Allocation) system() *system.Slurm {
+	s, _ := system.NewSlurm(a.Env.Get)
+	return s
+}
+
+// Several reports whether a program is to run in a job with more than one node, and not
+// on one of them alone.
+func (a *Allocation) Several(c rerun.Command) bool {
+	n, err := strconv.Atoi(a.Env.Get("SLURM_JOB_NUM_NODES"))
+	return err == nil && n > 1 && (c.Nodes != "1" || c.Words(among(nodeChoices)) != nil)
+}
+
+// Nodes returns the nodes of the job, none outside of one, and the words before a node's name that run a command there.
+func (a *Allocation) Nodes() (nodes []hostfile.Entry, launcher []string) {
+	nodes, err := hostfile.ParseList("SLURM_JOB_NODELIST", a.Env.Get("SLURM_JOB_NODELIST"))
+	if err != nil {
+		return nil, nil
+	}
+	return nodes, a.steps(spread{}).Launcher
+}

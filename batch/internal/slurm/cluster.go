@@ -1,0 +1,196 @@
+package slurm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/batch/internal/rerun"
+	"github.com/lampause/lampause/batch/internal/step/layout"
+	"github.com/lampause/lampause/batch/internal/step/mpi"
+	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/internal/host/version"
+	"github.com/lampause/lampause/lamd/hosts"
+	"github.com/lampause/lampause/lamd/local"
+)
+
+// Cluster places the ranks of c on the nodes that are alive. options are passed to mpirun.
+//
+// Expected errors: one for users, when the ranks do not fit or this host is not in the job.
+func (a *Allocation) Cluster(ctx context.Context, c rerun.Command, spares int, options []string) (*OnNodes, error) {
+	living, err := a.system().Nodes(ctx)
+	if err != nil {
+		living = "" // a busy Slurm: the nodes themselves will tell
+	}
+	placed, err := spreadOver(c, spares, living, a.Env.Get)
+	if err != nil {
+		return nil, err
+	}
+	if a.Env.Get("SLURMD_NODENAME") == "" {
+		return nil, errors.New("this is no node of the job: run the script with sbatch, or the command with srun --overlap --nodes=1 --ntasks=1 --pty")
+	}
+	return &OnNodes{On: a.steps(placed), a: a, placed: placed, args: slices.Concat(options, a.command(c, placed))}, nil
+}
+
+// Step returns the command line that runs its arguments as a step on this node, with the Slurm variables
+// of the script. It calls Announce.
+//
+// Expected errors: one for users, when an option of c cannot be honoured.
+func (n *OnNodes) Step(ctx context.Context, c rerun.Command, quiet bool) ([]string, error) {
+	if err := n.a.heeded(c); err != nil {
+		return nil, err
+	}
+	n.Announce(ctx, quiet, false)
+	return slices.Concat(n.On.Launcher, []string{n.a.Env.Get("SLURMD_NODENAME"), "env"}, ofScript(os.Environ())), nil
+}
+
+// Announce warns of risks in the job's settings, and prints the placement unless quiet. noKill says that the job
+// has --no-kill if it needs that.
+func (n *OnNodes) Announce(ctx context.Context, quiet, noKill bool) {
+	if !quiet {
+		n.a.Note("%s", n.placed)
+	}
+	if len(n.placed.hosts) > 2 && !noKill && n.a.system().EndsWithNode(ctx) {
+		n.a.Note("unless it was submitted with --no-kill, Slurm ends the job when a node dies: add the line #SBATCH --no-kill")
+	}
+}
+
+// ofScript returns the variables that Slurm sets for a job's script. In a step they have other
+// values.
+func ofScript(environ []string) (all []string) {
+	for _, v := range environ {
+		if strings.HasPrefix(v, "SLURM_") && !strings.HasPrefix(v, "SLURM_JWT=") { // that is a secret
+			all = append(all, v)
+		}
+	}
+	return all
+}
+
+// heeded refuses srun options that cannot safely be ignored, and names others that have no effect.
+//
+// Expected errors: one for users.
+func (a *Allocation) heeded(c rerun.Command) error {
+	var idle []string
+	for _, g := range c.Options {
+		switch g.Name {
+		case "ntasks", "cpus-per-task", "nodes", "ntasks-per-node", "tasks-per-node":
+			continue
+		case "chdir":
+			return errors.New("srun option --chdir: on several nodes, write \"cd DIR\" before lam srun")
+		case "export":
+			return errors.New("srun option --export: on several nodes, write \"VAR=VALUE lam srun\"")
+		case "overcommit":
+			return errors.New("srun option --overcommit: on several nodes, ranks that wait for each other need a core each")
+		}
+		idle = append(idle, "--"+g.Name)
+	}
+	if len(idle) > 0 {
+		a.Note("on several nodes %s has no effect", strings.Join(idle, ", "))
+	}
+	return CheckWithoutStandIn(c)
+}
+
+// noSpare returns the options of mpirun for a loss without a spare. Slurm never gives a lost
+// node back to a job: to wait for one would only use up the time of the others.
+func (a *Allocation) noSpare() []string {
+	if a.Env.Get("LAM_NO_SPARE") != "" {
+		return nil
+	}
+	return []string{"--no-spare", "abort"}
+}
+
+// command returns the arguments of mpirun for what srun was to run.
+func (a *Allocation) command(c rerun.Command, s spread) []string {
+	args := a.noSpare()
+	if mpi.IsLauncher(c.Program[0]) {
+		return append(args, c.Program[1:]...)
+	}
+	return append(append(args, "-n", strconv.Itoa(s.ranks)), c.Program...)
+}
+
+// steps describes a cluster on the nodes of the job, in directories that no other job has:
+// a user's jobs may share hosts. Its pods have TAP links, as clusters that share a host
+// cannot both have the port of VXLAN.
+func (a *Allocation) steps(s spread) hosts.Options {
+	name := fmt.Sprintf("lam-%d-%s", a.Env.UID, a.Env.Get("SLURM_JOB_ID"))
+	in := func(key, otherwise string) string {
+		if dir := a.Env.Get(key); dir != "" {
+			otherwise = dir
+		}
+		return filepath.Join(otherwise, name)
+	}
+	return hosts.Options{
+		Hosts: s.hosts, Spares: s.spares, Network: "tap", Version: version.Build().String(), Wait: local.DefaultWait,
+		RuntimeDir: in("LAM_RUNTIME_DIR", "/tmp"), StateDir: in("LAM_STATE_DIR", a.Env.Temp) + "-state",
+		Daemon:   []string{"--hang-grace=40s"}, // Slurm suspends and resumes the nodes of a job many seconds apart
+		Say:      func(string) {},              // the script's output is the program's
+		Launcher: a.stepOn(1, "--nodelist"), LaunchAll: a.oneStep(s),
+	}
+}
+
+// ownStepsMax is the number of nodes up to which each has a step of its own. A step takes two requests of the 30
+// that Slurm's rate limit allows at once, and four ports. But one step for all, if it loses a node, keeps the job
+// in the state COMPLETING for a minute.
+const ownStepsMax = 4
+
+// oneStep returns hosts.Options.LaunchAll.
+func (a *Allocation) oneStep(s spread) []string {
+	if len(s.hosts) <= ownStepsMax {
+		return nil
+	}
+	var names []string
+	for _, h := range s.hosts {
+		names = append(names, h.Host)
+	}
+	// srun must be done with the streams of every other node, or the loss of that ends the step. slurmstepd holds a
+	// task's standard error open, and with --error=none srun still reads it: so only the task on this node has one.
+	here := max(slices.Index(names, a.Env.Get("SLURMD_NODENAME")), 0)
+	srun := a.stepOn(len(names), "--input=none", "--output=all", "--error="+strconv.Itoa(here), "--nodelist="+layout.Hostlist(names))
+	// A site may have a step killed on all nodes when one runs out of memory. Slurm before 24.11 would refuse the option.
+	return append([]string{envProgram, "SLURM_OOM_KILL_STEP=0"}, srun...)
+}
+
+// stepOn returns the srun of a step with one task on each of some nodes. A step has all that the job has on its
+// hosts, unless it asks for less, as by exactVariables.
+func (a *Allocation) stepOn(nodes int, more ...string) []string {
+	n := strconv.Itoa(nodes)
+	return slices.Concat(without(exactVariables()), a.unexported(), []string{
+		"srun", "--overlap", "--nodes=" + n, "--ntasks=" + n, "--mem=0",
+		"--no-kill", "--kill-on-bad-exit=0", "--wait=0", "--cpu-bind=none", "--mpi=none", "--export=ALL",
+	}, more)
+}
+
+// unexported returns the variables by which the submitter found Slurm, as far as the job lacks them (--export).
+func (a *Allocation) unexported() (all []string) {
+	for _, key := range system.ScriptVariables() {
+		if value := a.Env.Get(key); value != "" && value != os.Getenv(key) {
+			all = append(all, key+"="+value)
+		}
+	}
+	return all
+}
+
+// Apart gives a cluster directories that no other cluster of the job uses: programs may run side by side. All
+// clusters are booted from this host, so each holds a number that is free here until release. Number 1 leaves
+// the directories unchanged.
+func (n *OnNodes) Apart(ctx context.Context) (release func(), err error) {
+	for i := 1; ; i++ {
+		l, err := new(net.ListenConfig).Listen(ctx, "unix", fmt.Sprintf("@lam-%d-%s-%d", n.a.Env.UID, n.a.Env.Get("SLURM_JOB_ID"), i))
+		if errors.Is(err, unix.EADDRINUSE) {
+			continue
+		}
+		if i > 1 {
+			n.On.RuntimeDir += fmt.Sprintf("-%d", i)
+			n.On.StateDir += fmt.Sprintf("-%d", i)
+		}
+		return func() { _ = l.Close() }, err
+	}
+}

@@ -1,0 +1,211 @@
+package slurm
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/batch/internal/carry"
+	"github.com/lampause/lampause/batch/internal/ledger"
+	"github.com/lampause/lampause/batch/internal/streams"
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/hosts"
+	"github.com/lampause/lampause/mpirun"
+)
+
+// OnNodes runs programs for package carry as jobs on several nodes. Each run of a program
+// has a cluster of its own.
+type OnNodes struct {
+	On hosts.Options // the caller sets the daemon and its ports
+
+	a      *Allocation
+	placed spread
+	args   []string // of mpirun; they may overrule the number of ranks
+	stdout *os.File // of the script
+
+	view    *view    // nil unless the program starts its tasks itself
+	command []string // that program, which follows args
+	name    string   // of its job, for lam jobs
+	script  bool     // the program is the batch script
+}
+
+// Hear turns the batch system's notice to the nodes into a SIGTERM on signals. stdout is the script's.
+func (n *OnNodes) Hear(signals chan<- os.Signal, stdout *os.File) {
+	n.stdout = stdout
+	n.On.Told = func() {
+		if n.script { // its carrier watches the signals of steps itself
+			return
+		}
+		select {
+		case signals <- unix.SIGTERM:
+		default: // enough signals are queued
+		}
+	}
+}
+
+// Start implements carry.Engine.
+func (n *OnNodes) Start(ctx context.Context, p job.Program, a carry.Around) (carry.Program, error) {
+	if a.Preflight {
+		n.args = append([]string{"--preflight"}, n.args...)
+	}
+	if n.view != nil {
+		n.command = p.Argv
+	}
+	return n.run(ctx, a, p.Env, nil)
+}
+
+// Check implements carry.Engine. The nodes check the contents when they read them, all at once.
+func (n *OnNodes) Check(_ context.Context, images *image.JobDir, e job.Epoch) error {
+	return eachImage(images, e, func(img *image.Reader) error { return img.BelongsTo(os.Geteuid()) })
+}
+
+// eachImage checks the image of each pod of an epoch, up to the first error.
+func eachImage(images *image.JobDir, e job.Epoch, check func(*image.Reader) error) error {
+	all, err := images.Epochs()
+	for _, one := range all {
+		for _, pod := range one.Pods {
+			if one.Epoch != e || err != nil {
+				continue
+			}
+			var img *image.Reader
+			if img, err = images.Open(e, pod); err == nil {
+				err = errors.Join(check(img), img.Close())
+			}
+		}
+	}
+	return err
+}
+
+// Restart implements carry.Engine.
+func (n *OnNodes) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a carry.Around) (carry.Program, []job.Note, error) {
+	p, err := n.run(ctx, a, os.Environ(), &control.Shared{
+		Dir: images.Path(), Epoch: e, BatchJob: n.a.system().ID(), OnConflict: a.OnConflict,
+		OldPrograms: strings.Join(a.OldPrograms, ":"), FilesExempt: strings.Join(a.Files.Exempt, "\x00"),
+	})
+	if apierror.ExitCode(err) == job.ExitConflict {
+		err = conflictError{err}
+	}
+	return p, nil, err
+}
+
+// conflictError is a cluster's refusal to restart a program whose files were changed.
+type conflictError struct{ error }
+
+func (e conflictError) Unwrap() []error { return []error{e.error, job.ErrConflict} }
+
+// run boots the cluster, and has mpirun start the program or follow it from an epoch on.
+func (n *OnNodes) run(ctx context.Context, a carry.Around, env []string, from *control.Shared) (_ carry.Program, err error) {
+	if warning := n.placed.crowded(n.a.Env.Get, runtime.NumCPU()); warning != "" {
+		n.a.Note("%s", warning)
+	}
+	d := paths.Dirs{Runtime: n.On.RuntimeDir, State: n.On.StateDir}
+	r, err := n.boot(ctx, a, d, from != nil)
+	if err != nil {
+		return nil, err
+	}
+	p, release, err := n.a.Process("lam")
+	if err == nil {
+		release() // carry.Run handles the signals
+		p.Dirs, p.Signals, p.FilesKey, p.Begun, p.Ranks = d, r.signals, a.Files.Key, r.begun.Store, n.placed.ranks
+		p.Environ, p.Become, p.BatchJob = env, nil, n.a.system().ID()
+		if from != nil {
+			p.Earlier, err = n.restart(ctx, r.client, *from, a.Printed)
+		}
+	}
+	var own streams.Stdio
+	if err == nil {
+		own, err = a.Stdio.Again() // a.Stdio ends with others
+	}
+	if err != nil {
+		r.end()
+		return nil, err
+	}
+	go func() { _ = ledger.RemoveNodes(a.Step, r.common) }() // only now is it certain that earlier runs are over
+	r.files = n.connect(&p, own)
+	for fd, f := range r.files {
+		f.record, f.log = a.Relays[fd].Record, a.Relays[fd].Log
+	}
+	ctx, r.stop = context.WithCancel(context.WithoutCancel(ctx))
+	covered := make(chan struct{})
+	if a.Covered == nil {
+		close(covered)
+	} else {
+		p.Submitting = func(s *job.Spec) error {
+			defer close(covered)
+			n.describe(ctx, s, a)
+			s.FilesExempt = undo.WithScope(undo.FilesOf(s), a.Files).Exempt
+			return a.Covered(ctx, job.FilePolicy(s.Files), undo.FilesOf(s))
+		}
+	}
+	go func() { // ends when stop is called, at the latest
+		defer close(r.ended)
+		r.follow(ctx, func(ctx context.Context) int { return mpirun.Main(ctx, p, slices.Concat(n.args, n.command)) })
+		if r.exited.Store(!r.lost); r.lost {
+			close(r.gone)
+			<-ctx.Done()
+		} else if err := r.finishOutput(); err != nil {
+			n.a.Note("%v", err)
+			r.status = cmp.Or(r.status, job.ExitInternal<<8)
+		}
+		r.end()
+		for _, f := range own {
+			_ = f.Close() // the program's output ends
+		}
+	}()
+	select { // a.Covered must not run beside the caller
+	case <-covered:
+	case <-r.gone:
+	case <-r.ended:
+	}
+	return r, nil
+}
+
+// boot starts the cluster of a run.
+func (n *OnNodes) boot(ctx context.Context, a carry.Around, d paths.Dirs, resumes bool) (r *nodesProgram, err error) {
+	r = &nodesProgram{common: n.commonDir(a.Step, resumes), signals: make(chan os.Signal, 16), gone: make(chan struct{}), ended: make(chan struct{})}
+	r.client, r.script, r.lostMajority = d.Client(), n.script, n.lostMajority
+	on := n.On
+	on.Daemon = slices.Concat(on.Daemon, []string{"--keep-superseded", "--common-dir=" + r.common}, polledArgs(a.Polled, len(on.Hosts)))
+	if r.cluster, err = hosts.Hold(ctx, on, n.heir(ctx, a.Step)); err != nil {
+		r.removeCommon()
+		if apierror.CodeOf(err) == apierror.Unavailable {
+			err = lostError{err}
+		}
+		return nil, err
+	}
+	return r, nil
+}
+
+// lostError is the failure of a boot in which a node died or stayed silent.
+type lostError struct{ error }
+
+func (e lostError) Unwrap() []error { return []error{e.error, carry.ErrLost} }
+
+// restart starts the program from where it is stored.
+func (n *OnNodes) restart(ctx context.Context, c *control.Client, from control.Shared, printed string) (e mpirun.Earlier, err error) {
+	if e.Printed, err = control.ParseCursor(printed); err != nil {
+		return e, err
+	}
+	defer time.AfterFunc(3*time.Second, func() {
+		n.a.Note("waiting until it is certain that the program runs nowhere else, which may take a minute")
+	}).Stop()
+	is, err := c.RestartFrom(ctx, from)
+	if apierror.CodeOf(err) == apierror.NoRoom { // fewer nodes than before
+		from.NoSpare = job.NoSpareShare
+		is, err = c.RestartFrom(ctx, from)
+	}
+	e.Job = is.Job
+	return e, err
+}

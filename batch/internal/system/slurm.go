@@ -1,0 +1,431 @@
+package system
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	slurmsite "github.com/lampause/lampause/batch/internal/step/site"
+	"github.com/lampause/lampause/internal/wait"
+)
+
+// Slurm is a job of Slurm, from the variables that it gives to batch scripts and
+// by its command scontrol.
+type Slurm struct {
+	*Client
+	config string        // once it is known
+	grace  time.Duration // KillWait, once it is known
+	until  string        // end of the grace period after a preemption, as Slurm has it
+
+	first      Shape // see KeepShape
+	overrode   bool
+	lazyProlog bool // nodes run a prolog, and only at the first step of a job
+}
+
+// NewSlurm returns the job of Slurm that the environment names; ok is false
+// outside of one.
+func NewSlurm(getenv func(string) string) (_ *Slurm, ok bool) {
+	return &Slurm{Client: NewClient(getenv)}, getenv("SLURM_JOB_ID") != ""
+}
+
+// asker runs a command of the batch system and returns what it prints. A nil env is
+// our own.
+type asker func(ctx context.Context, env []string, name string, args ...string) (string, error)
+
+func ask(ctx context.Context, env []string, name string, args ...string) (string, error) {
+	ctx, cancel := wait.WithTimeout(ctx, AskLimit)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Env, cmd.WaitDelay = env, time.Second
+	if filepath.Base(name) == "scontrol" { // an update can write slurm_job_ID_resize.sh into the working directory
+		cmd.Dir = "/proc"
+	}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a shell's commands end with it
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	out, err := cmd.Output()
+	var exit *exec.ExitError
+	if errors.As(err, &exit) && len(exit.Stderr) > 0 {
+		err = fmt.Errorf("%s", strings.TrimSpace(string(exit.Stderr)))
+	}
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w", name, strings.Join(args, " "), err)
+	}
+	return string(out), nil
+}
+
+// restarts is how often the job was run before.
+func (s *Slurm) restarts() int {
+	n, _ := strconv.Atoi(s.getenv("SLURM_RESTART_COUNT")) // absent in the first run
+	return n
+}
+
+// ID is what the commands of Slurm know the job by. For a task of an array that is ARRAY_TASK,
+// because the number of the array stands for all tasks and is also the job ID of one
+// of them.
+func (s *Slurm) ID() string {
+	if array, task := s.getenv("SLURM_ARRAY_JOB_ID"), s.getenv("SLURM_ARRAY_TASK_ID"); array != "" && task != "" {
+		return array + "_" + task
+	}
+	return s.getenv("SLURM_JOB_ID")
+}
+
+// Home implements System.
+func (s *Slurm) Home() string { return s.getenv("SLURM_SUBMIT_DIR") }
+
+// Job implements System. Numbers of jobs start over when a cluster is reinstalled: the start time tells two
+// first runs apart.
+//
+// Expected errors: ErrSaved, when the job is to be run again already, and this run is
+// about to end.
+func (s *Slurm) Job(ctx context.Context) (Job, error) {
+	j := Job{ID: slurmJobID(s.getenv("SLURM_CLUSTER_NAME"), s.ID()), Number: s.ID()}
+	r, err := s.record(ctx)
+	if err != nil {
+		return j, err
+	}
+	if n, err := strconv.Atoi(r["Restarts"]); err == nil && n > s.restarts() {
+		return j, ErrSaved
+	}
+	j.First = s.restarts() == 0
+	if err := s.identify(ctx, &j, r); err != nil {
+		return j, err
+	}
+	if j.Appends, err = s.appends(ctx); err != nil {
+		return j, err
+	}
+	j.Tags = []string{strings.Replace(s.ID(), "_", `\D+0*`, 1)}
+	if own := s.getenv("SLURM_JOB_ID"); own != s.getenv("SLURM_ARRAY_JOB_ID") {
+		j.Tags = append(j.Tags, own)
+	}
+	j.Run = fmt.Sprintf("%s %d %s", s.ID(), s.restarts(), r["StartTime"])
+	j.Outputs = []Output{{r["StdOut"], true}, {r["StdErr"], true}}
+	j.Named = s.getenv(JobVariable) == j.ID // it resumes an earlier job with its number
+	return inherit(j, s.getenv), nil
+}
+
+// identify sets the identity of a job with the record r. In a federation the job is named after its origin.
+func (s *Slurm) identify(ctx context.Context, j *Job, r map[string]string) error {
+	config, err := s.Config(ctx)
+	if err != nil {
+		return err
+	}
+	id := Identity{Kind: KindSlurm, Cluster: FileName(s.getenv("SLURM_CLUSTER_NAME")), Server: slurmServer(config), Number: s.ID()}
+	if id.Submitted = r["SubmitTime"]; slurmSession.MatchString(r["AllocNode:Sid"]) {
+		id.Origin = r["AllocNode:Sid"] + ":" + setting(config, "StateSaveLocation")
+	}
+	members, err := s.federate(ctx, &id, nil)
+	if j.Identity, j.ID = id, slurmJobID(id.Cluster, id.Number); !j.First {
+		for _, name := range members {
+			j.Aliases = append(j.Aliases, slurmJobID(name, id.Number))
+		}
+	}
+	return err
+}
+
+var fileAppend = regexp.MustCompile(`(?mi)^JobFileAppend *= *(1|yes)`)
+
+// appends is Job.Appends. Source: --open-mode in sbatch(1).
+func (s *Slurm) appends(ctx context.Context) (bool, error) {
+	if mode := s.getenv("SLURM_OPEN_MODE"); mode != "" {
+		return strings.EqualFold(mode[:1], "a"), nil
+	}
+	config, err := s.Config(ctx)
+	return fileAppend.MatchString(config), err
+}
+
+// ScriptOutputs returns the files that the batch script with the environment getenv
+// writes to, by their real paths: Slurm itself reports patterns and links.
+func ScriptOutputs(getenv func(string) string) []Output {
+	pid, err := strconv.Atoi(getenv("SLURM_TASK_PID"))
+	if err != nil {
+		return nil
+	}
+	return outputsOf(pid)
+}
+
+// record returns what Slurm knows of the job.
+func (s *Slurm) record(ctx context.Context) (map[string]string, error) {
+	text, err := s.Control(ctx, showJob(s.ID())...)
+	if err != nil {
+		return nil, err
+	}
+	r := jobRecord(text, s.getenv("SLURM_JOB_NAME"))
+	// A sibling in a federation shows a requeue as a cancellation. Only the origin counts it.
+	if origin := r["FedOrigin"]; differ(origin, s.getenv("SLURM_CLUSTER_NAME")) && r["JobState"] != "RUNNING" {
+		if text, err = s.Control(ctx, append([]string{"--clusters=" + origin}, showJob(s.ID())...)...); err != nil {
+			return nil, err
+		}
+		r["Restarts"] = jobRecord(text, s.getenv("SLURM_JOB_NAME"))["Restarts"]
+	}
+	return r, nil
+}
+
+// Nodes lists the nodes that the job has now, as Slurm writes lists: those that died are not
+// among them.
+//
+// Expected errors: those of scontrol.
+func (s *Slurm) Nodes(ctx context.Context) (string, error) {
+	r, err := s.record(ctx)
+	return r["NodeList"], err
+}
+
+// Config returns the output of "scontrol show config". It asks until it has had an answer.
+func (s *Slurm) Config(ctx context.Context) (_ string, err error) {
+	if s.config == "" {
+		s.config, err = s.Control(ctx, "show", "config")
+	}
+	return s.config, err
+}
+
+// Prepare implements System. Many sites run a job again only if it was submitted with
+// --requeue. Its owner can still set that, but not once the job is being ended.
+func (s *Slurm) Prepare(ctx context.Context) error {
+	r, err := s.record(ctx)
+	if err != nil || r["Requeue"] != "0" {
+		return err
+	}
+	_, err = s.Control(ctx, "update", "JobId="+s.ID(), "Requeue=1")
+	config, _ := s.Config(ctx) // without it, the cause is not known
+	s.overrode = err == nil && requeuesByDefault.MatchString(config)
+	return err
+}
+
+var requeuesByDefault = regexp.MustCompile(`(?mi)^JobRequeue *= *(1|yes)`)
+
+// OverrodeNoRequeue reports whether Prepare has overridden that option of the job.
+func (s *Slurm) OverrodeNoRequeue() bool { return s.overrode }
+
+// Outlook implements System.
+func (s *Slurm) Outlook(ctx context.Context) (Outlook, error) {
+	if s.grace == 0 {
+		text, err := s.Config(ctx)
+		if err != nil {
+			return Outlook{}, err
+		}
+		s.grace, s.lazyProlog = killWait(text), hasProlog.MatchString(text) && !prologAtAlloc.MatchString(text)
+	}
+	r, err := s.record(ctx)
+	if err != nil {
+		return Outlook{}, err
+	}
+	o, err := slurmOutlook(r, s.restarts())
+	o.Grace = s.grace
+	switch {
+	case o.Fate != Ending:
+	case r["EndTime"] == "Unknown": // a job without a limit has none until its grace period is over
+		o.Left = 0
+	case r["JobState"] == "RUNNING":
+		s.until = r["EndTime"]
+	case r["EndTime"] < s.until: // the only sign that it was cancelled meanwhile
+		o.Fate = Cancelled
+	}
+	return o, err
+}
+
+// noKill finds the option in a line of a batch script.
+var noKill = regexp.MustCompile(`(?m)^#SBATCH\s(.*\s)?(--no-kill|-k)(\s|$)`)
+
+// EndsWithNode reports whether Slurm may end the job when one of its nodes dies. Neither Slurm nor the job's
+// variables report this. Only the script shows it, and the script does not include options from the command
+// line of sbatch.
+func (s *Slurm) EndsWithNode(ctx context.Context) bool {
+	text, err := s.Control(ctx, "write", "batch_script", s.getenv("SLURM_JOB_ID"), "-")
+	return s.getenv("SBATCH_NO_KILL") == "" && (err != nil || !noKill.MatchString(text))
+}
+
+// Warns implements System: Slurm can be asked.
+func (s *Slurm) Warns(unix.Signal) bool { return false }
+
+// killWait reads the seconds between SIGTERM and SIGKILL. Source: slurm.conf(5).
+func killWait(config string) time.Duration {
+	if n, err := strconv.Atoi(strings.Fields(setting(config, "KillWait") + " x")[0]); err == nil {
+		return time.Duration(n) * time.Second
+	}
+	return 30 * time.Second // Slurm's own default
+}
+
+// slurmOutlook reads the record of a job that was run restarts times before this
+// run. All times are differences of what Slurm itself says, so that no two clocks
+// are compared.
+//
+// Expected errors: one that quotes a value that is no time, or a state that is not
+// known.
+func slurmOutlook(r map[string]string, restarts int) (Outlook, error) {
+	if n, err := strconv.Atoi(r["Restarts"]); err == nil && n > restarts {
+		return Outlook{Fate: Returning}, nil
+	}
+	fate := Running
+	if t := r["PreemptTime"]; t != "" && t != "None" {
+		fate = Ending // at once, or after a grace period
+	}
+	switch r["JobState"] {
+	case "RUNNING", "SUSPENDED", "CONFIGURING":
+		left, err := slurmLeft(r)
+		return Outlook{Fate: fate, Left: left}, err
+	}
+	switch {
+	case fate == Ending, r["Reason"] == "TimeLimit":
+		return Outlook{Fate: Ending}, nil
+	case r["JobState"] == "CANCELLED", r["JobState"] == "COMPLETING" && r["Reason"] == "None":
+		return Outlook{Fate: Cancelled}, nil // or its script has ended
+	}
+	return Outlook{}, fmt.Errorf("job state %q, reason %q: not known", r["JobState"], r["Reason"])
+}
+
+// slurmLeft is the time until EndTime, which Slurm moves when a limit is changed, when a suspended
+// job is resumed, and when a job that is preempted gets a grace period.
+func slurmLeft(r map[string]string) (time.Duration, error) {
+	if r["EndTime"] == "Unknown" {
+		return Unlimited, nil
+	}
+	const layout = "2006-01-02T15:04:05"
+	start, err1 := time.Parse(layout, r["StartTime"])
+	end, err2 := time.Parse(layout, r["EndTime"])
+	ran, err3 := slurmDuration(r["RunTime"])
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return 0, fmt.Errorf("times of the job: %w", err)
+	}
+	left := end.Sub(start) - ran
+	// RunTime leaves suspensions out. SuspendTime is the last suspension or resumption.
+	changed, err1 := time.Parse(layout, r["SuspendTime"])
+	before, err2 := time.ParseDuration(r["SecsPreSuspend"] + "s")
+	if err1 == nil && err2 == nil {
+		left = min(left, end.Sub(changed)-(ran-before))
+	}
+	if limit, err := slurmDuration(r["TimeLimit"]); err == nil {
+		left = min(left, limit-ran)
+	}
+	return left, nil
+}
+
+// slurmDuration reads [DAYS-]HOURS:MINUTES:SECONDS.
+//
+// Expected errors: one that quotes anything else, such as UNLIMITED.
+func slurmDuration(text string) (time.Duration, error) {
+	days, clock, ok := strings.Cut(text, "-")
+	if !ok {
+		days, clock = "0", text
+	}
+	parts := strings.Split(clock, ":")
+	d, err := strconv.Atoi(days)
+	if err != nil || len(parts) != 3 {
+		return 0, fmt.Errorf("%q is no duration", text)
+	}
+	total := d * 24
+	for i, p := range parts {
+		n, err := strconv.Atoi(p)
+		if err != nil || n < 0 {
+			return 0, fmt.Errorf("%q is no duration", text)
+		}
+		if i > 0 {
+			total *= 60
+		}
+		total += n
+	}
+	return time.Duration(total) * time.Second, nil
+}
+
+// Requeue implements System.
+func (s *Slurm) Requeue(ctx context.Context, elsewhere bool) error {
+	id := s.ID()
+	if o, err := s.Outlook(ctx); err == nil && o.Fate == Cancelled { // Slurm would run it again
+		return ErrCancelled
+	} else if err == nil && o.Fate == Returning {
+		return s.settle(ctx, id, elsewhere)
+	}
+	_, err := s.Control(ctx, "requeue", id)
+	if err == nil || s.returns(ctx) {
+		return s.settle(ctx, id, elsewhere)
+	}
+	if r, _ := s.record(ctx); r["Requeue"] == "0" {
+		return fmt.Errorf("%w: %w", ErrRequeueDisabled, err)
+	}
+	return err
+}
+
+// Cancel ends the job.
+//
+// Expected errors: those of scancel.
+func (s *Slurm) Cancel(ctx context.Context) error {
+	ctx, cancel := wait.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, Locate("scancel", s.getenv), s.ID())
+	cmd.Env = s.clientEnv()
+	if text, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("scancel: %w: %s", err, text)
+	}
+	return nil
+}
+
+// settle says when and where the next run is to be.
+//
+// Slurm lets a job that is run again wait until all credentials of its last run have
+// expired, two minutes as a rule; the nodes refuse only credentials from before the end of that run, which is
+// KillWait away at most.
+func (s *Slurm) settle(ctx context.Context, id string, elsewhere bool) error {
+	const spare = 5 // seconds
+	s.requestNodeCount(ctx, id)
+	if !s.wouldSkipProlog(ctx) {
+		start := fmt.Sprintf("StartTime=now+%d", int(s.grace.Seconds())+spare)
+		_, _ = s.Control(ctx, "update", "JobId="+id, start) //nolint:errcheck // else it waits longer
+	}
+	node := s.getenv("SLURMD_NODENAME")
+	if !elsewhere || node == "" {
+		return nil
+	}
+	r, err := s.record(ctx)
+	if err != nil {
+		return err
+	}
+	if known := r["ExcNodeList"]; known != "" && known != "(null)" {
+		node = known + "," + node
+	}
+	_, err = s.Control(ctx, "update", "JobId="+id, "ExcNodeList="+node)
+	return err
+}
+
+// Lines of `scontrol show config`.
+var (
+	hasProlog     = regexp.MustCompile(`(?m)^Prolog(\[\d+\])? *= */`)
+	prologAtAlloc = regexp.MustCompile(`(?m)^PrologFlags *=.*Alloc`)
+)
+
+// wouldSkipProlog reports whether an early start would leave nodes without the site's prolog, which may make
+// $TMPDIR. While a node remembers the credentials of the last run, it takes no step for the job's first,
+// except for the batch script.
+func (s *Slurm) wouldSkipProlog(ctx context.Context) bool {
+	if !s.lazyProlog {
+		return false
+	}
+	r, err := s.record(ctx)
+	return err != nil || r["NumNodes"] != "1" && r["NumNodes"] != "1-1"
+}
+
+// returns reports whether the job is going to be run again: a request that Slurm
+// carried out may be answered with an error all the same, as it tries again by
+// itself and finds the job pending.
+func (s *Slurm) returns(ctx context.Context) bool {
+	o, err := s.Outlook(ctx)
+	return err == nil && o.Fate == Returning
+}
+
+// SiteVariable returns the site's settings for the srun stand-in, as NAME=VALUE.
+func (s *Slurm) SiteVariable(ctx context.Context, say func(string)) string {
+	config, err := s.Config(ctx)
+	for begin := time.Now(); err != nil && time.Since(begin) < Patience && wait.Sleep(ctx, TryAgain); {
+		config, err = s.Config(ctx)
+	}
+	if err != nil {
+		say("srun uses Slurm's defaults instead of the site's settings: " + err.Error())
+	}
+	return slurmsite.Variable(config)
+}
