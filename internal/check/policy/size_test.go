@@ -46,25 +46,41 @@ func TestSizes(t *testing.T) {
 	}
 }
 
-// TestMethods bounds the methods of a type. Those that have more already gain none.
+// TestMethods bounds the methods of a type, as countMethods counts them. The numbers of larger types may only fall.
 func TestMethods(t *testing.T) {
 	larger := map[string]int{
-		"internal/proc.Frozen": 167, "scheduler/conduct.conductor": 158, "journal.volume": 125, "journal.Journal": 93,
-		"lamd/pod.supervisor": 91, "pause.Pod": 83, "scheduler.txn": 79, "migrate.builder": 74,
-		"journal.epoch": 71, "batch/internal/rerun/replay.History": 68, "journal.player": 67,
+		"batch/internal/carry.carrier":        66,
+		"batch/internal/carry.driver":         89,
+		"batch/internal/carry.evidence":       70,
+		"batch/internal/carry.saver":          74,
+		"batch/internal/rerun/replay.History": 69,
+		"bench.speed":                         83,
+		"cmd/lam/internal/cli.App":            97,
+		"cmd/lam/internal/cli.privateCluster": 63,
+		"internal/proc.Frozen":                202,
+		"internal/state/fdkind.Inventory":     65,
+		"journal.Journal":                     114,
+		"journal.epoch":                       76,
+		"journal.finder":                      73,
+		"journal.layer":                       72,
+		"journal.player":                      71,
+		"journal.volume":                      136,
+		"journal/witness.caller":              85,
+		"journal/witness.idCall":              90,
+		"journal/witness.request":             96,
+		"journal/witness.socketCall":          113,
+		"lamd/pod.supervisor":                 95,
+		"migrate.builder":                     76,
+		"pause.Pod":                           85,
+		"scheduler.State":                     64,
+		"scheduler.txn":                       79,
+		"scheduler/conduct.conductor":         159,
 	}
-	methods := map[string]int{}
-	for _, f := range source(t) {
-		for _, d := range f.ast.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok && !f.test && receiver(fn) != "" {
-				methods[f.pkg+"."+receiver(fn)]++
-			}
-		}
-	}
+	methods := countMethods(source(t))
 	delete(methods, "internal/kernel.Sys") // one for each system call
 	for name, n := range methods {
 		if limit := max(maxMethods, larger[name]); n > limit {
-			t.Errorf("%s has %d methods, at most %d: give a part of its state a type of its own", name, n, limit)
+			t.Errorf("%s has %d methods, with embedded ones and functions that take it first, at most %d: give a part of its state a type of its own", name, n, limit)
 		}
 	}
 	for name, limit := range larger {
@@ -138,19 +154,8 @@ func receiver(fn *ast.FuncDecl) string {
 	if fn.Recv == nil || len(fn.Recv.List) == 0 {
 		return ""
 	}
-	e := fn.Recv.List[0].Type
-	for {
-		switch x := e.(type) {
-		case *ast.StarExpr:
-			e = x.X
-		case *ast.IndexExpr:
-			e = x.X
-		case *ast.Ident:
-			return x.Name
-		default:
-			return ""
-		}
-	}
+	_, name := splitTypeName(fn.Recv.List[0].Type)
+	return name
 }
 
 // undocumented reports exported names of one declaration without a comment of
