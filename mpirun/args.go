@@ -8,6 +8,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/config"
+	"github.com/lampause/lampause/internal/mpilib"
 	"github.com/lampause/lampause/internal/usertext/nearest"
 	"github.com/lampause/lampause/job"
 )
@@ -34,7 +35,7 @@ func parse(args []string, set *config.Settings) (options, error) {
 	each := slices.DeleteFunc(slices.Clone(flags), func(f option) bool { return !f.each })
 	for several {
 		var first []string
-		first, rest, several = cutProgram(rest)
+		first, rest, several = mpilib.CutSegment(rest)
 		next := options{program: o.program}
 		next.ranks, next.own, next.words = 1, nil, nil
 		next.exports = slices.Clone(o.exports)
@@ -52,7 +53,7 @@ func parse(args []string, set *config.Settings) (options, error) {
 // parseFirst reads the first program and returns the words of the others, which may
 // all be in a file.
 func parseFirst(o *options, flags []option, args []string) (rest []string, several bool, err error) {
-	first, rest, several := cutProgram(args)
+	first, rest, several := mpilib.CutSegment(args)
 	if err := parseProgram(o, flags, first); err != nil || o.configFile == "" {
 		return rest, several, err
 	}
@@ -62,7 +63,7 @@ func parseFirst(o *options, flags []option, args []string) (rest []string, sever
 	if args, err = readPrograms(o.configFile); err != nil {
 		return nil, false, err
 	}
-	first, rest, several = cutProgram(args)
+	first, rest, several = mpilib.CutSegment(args)
 	return rest, several, parseProgram(o, flags, first)
 }
 
@@ -81,14 +82,6 @@ func preset(flags []option, set *config.Settings) (options, error) {
 	}
 	o.onFailureSet = set.Get("LAM_ON_FAILURE") != ""
 	return o, nil
-}
-
-// cutProgram cuts the words at the ":" that separates programs.
-func cutProgram(args []string) (first, rest []string, several bool) {
-	if i := slices.Index(args, ":"); i >= 0 {
-		return args[:i], args[i+1:], true
-	}
-	return args, nil, false
 }
 
 // unknownError reports an unknown flag.
@@ -114,19 +107,23 @@ func inFront(err error, flags []option) error {
 
 // parseProgram reads the flags of one program, and the program.
 func parseProgram(o *options, flags []option, args []string) error {
-	for len(args) > 0 && strings.HasPrefix(args[0], "-") && args[0] != "-" {
-		if args[0] == "--" {
-			args = args[1:]
-			break
-		}
+	for mpilib.StartsWithOption(args) {
 		rest, err := parseFlag(o, flags, args)
 		if err != nil {
 			return fail(job.ExitUsage, "%w", err)
 		}
 		args = rest
 	}
-	o.words = args
+	o.words = trimDashes(args)
 	return nil
+}
+
+// trimDashes removes the "--" that may stand between options and program.
+func trimDashes(args []string) []string {
+	if len(args) > 0 && args[0] == "--" {
+		return args[1:]
+	}
+	return args
 }
 
 // check finds errors that no single flag shows.
@@ -148,39 +145,23 @@ func errNoProgram() error {
 
 // parseFlag applies args[0] and returns what follows it and its values.
 func parseFlag(o *options, flags []option, args []string) ([]string, error) {
-	written := args[0]
-	name, value, assigned := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(written, "-"), "-"), "=")
+	w, rest := mpilib.CutOption(args, anyValues)
+	written, name := args[0], w.Name
 	at := slices.IndexFunc(flags, func(f option) bool { return slices.Contains(f.names, name) })
 	if at < 0 {
 		return nil, unknown(written, name, flags)
 	}
 	f := flags[at]
-	var values []string
-	args = args[1:]
-	n := follow(name, len(f.values), args)
-	switch {
-	case assigned && len(f.values) == 1:
-		values = []string{value}
-	case assigned:
+	switch _, _, setsVariable := w.Variable(); {
+	case strings.Contains(written, "=") && len(f.values) != 1:
 		return nil, fmt.Errorf("%s: takes %d values, without \"=\"", written, len(f.values))
-	case len(args) < n:
-		return nil, fmt.Errorf("%s: missing %s", written, f.values[len(args)])
-	default:
-		values, args = args[:n], args[n:]
+	case len(w.Values) < len(f.values) && !setsVariable:
+		return nil, fmt.Errorf("%s: missing %s", written, f.values[len(w.Values)])
 	}
-	if err := f.set(o, values); err != nil {
+	if err := f.set(o, w.Values); err != nil {
 		return nil, fmt.Errorf("%s: %w", dashed(name), err)
 	}
-	return args, nil
-}
-
-// follow returns how many of the words after a flag with n values belong to it: just one where hydra accepts
-// "VAR=VALUE" for "VAR VALUE".
-func follow(name string, n int, words []string) int {
-	if (name == "env" || name == "genv") && len(words) > 0 && strings.Contains(words[0], "=") {
-		return 1
-	}
-	return n
+	return rest, nil
 }
 
 // dashed writes a flag the way people do: one dash for short names.

@@ -48,8 +48,8 @@ func withFabricSettings(p program, environ []string) program {
 func checkFabricSettings(ctx context.Context, spec *job.Spec) error {
 	for _, p := range spec.Programs() {
 		env := p.Env
-		if spec.Launcher != "" {
-			env = slices.Concat(env, exported(p.Argv))
+		if spec.Launcher != "" && mpilib.IsLauncher(p.Argv[0]) {
+			env = slices.Concat(env, exported(p.Argv[1:]))
 		}
 		if err := rankenv.CheckFabricSettings(ctx, spec.Fabric, env); err != nil {
 			return fail(job.ExitConfig, "%w", err)
@@ -58,52 +58,39 @@ func checkFabricSettings(ctx context.Context, spec *job.Spec) error {
 	return nil
 }
 
-// exported returns the variables that a launcher's command line sets for the ranks, as NAME=VALUE.
+// exported returns the variables that a launcher's options set, as NAME=VALUE.
 func exported(args []string) (env []string) {
-	for i := 1; i < len(args); i++ {
-		switch {
-		case !setsVariable(args[i-1]):
-		case strings.Contains(args[i], "="):
-			env = append(env, args[i])
-		case strings.HasSuffix(args[i-1], "env") && i+1 < len(args):
-			env = append(env, args[i]+"="+args[i+1])
+	for _, o := range mpilib.Options(args) {
+		if name, value, ok := o.Variable(); ok {
+			env = append(env, name+"="+value)
 		}
 	}
 	return env
 }
 
-// setsVariable reports whether a word of a launcher's command line is followed by a variable.
-func setsVariable(word string) bool {
-	return slices.Contains([]string{"x", "env", "genv"}, strings.TrimLeft(word, "-"))
-}
+// keepPreloaded adds the provider where a launcher's options set LD_PRELOAD for the ranks.
+func keepPreloaded(args []string) []string { return amend(args, "LD_PRELOAD", rankenv.PreloadFabric) }
 
-// keepPreloaded adds the provider where a launcher's command line sets LD_PRELOAD for the ranks.
-func keepPreloaded(args []string) { amend(args, "LD_PRELOAD", rankenv.PreloadFabric) }
-
-// amend changes the values that a launcher's command line gives a variable of the ranks.
-func amend(args []string, name string, change func(string) string) {
-	for i := 1; i < len(args); i++ {
-		if !setsVariable(args[i-1]) {
-			continue
+// amend changes the values that a launcher's options give a variable of the ranks.
+func amend(args []string, variable string, change func(string) string) []string {
+	return mpilib.ReplaceOptions(args, func(o mpilib.Option) []string {
+		if name, value, ok := o.Variable(); ok && name == variable {
+			return o.WithValue(change(value))
 		}
-		if list, ok := strings.CutPrefix(args[i], name+"="); ok {
-			args[i] = name + "=" + change(list)
-		} else if args[i] == name && strings.HasSuffix(args[i-1], "env") && i+1 < len(args) {
-			args[i+1] = change(args[i+1])
-		}
-	}
+		return o.Words
+	})
 }
 
 // checkScriptFabric refuses a --fabric inside a protected script on several nodes that differs from the script's.
 // On one node no message leaves shared memory, so every value is right.
 //
 // Expected errors: *apierror.Error with job.ExitUsage.
-func (p Process) checkScriptFabric(w flagWord) error {
-	if w.name != "fabric" {
+func (p Process) checkScriptFabric(w mpilib.Option) error {
+	if w.Name != "fabric" {
 		return nil
 	}
 	var o options
-	value := strings.Join(w.values, "")
+	value := strings.Join(w.Values, "")
 	if err := setFabric(&o, value); err != nil {
 		return fail(job.ExitUsage, "--fabric: %w", err)
 	}

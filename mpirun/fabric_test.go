@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/mpilib"
 	"github.com/lampause/lampause/internal/rankenv"
 )
 
@@ -26,16 +27,16 @@ func TestFabricOption(t *testing.T) {
 }
 
 func TestFabricStaysPreloaded(t *testing.T) {
-	for _, want := range []string{"-x LD_PRELOAD=a.so+ p", "-genv LD_PRELOAD a.so+ p", "env LD_PRELOAD=a.so+ p", "-x LD_PRELOAD p", "-env LD_PRELOAD"} {
+	for _, want := range []string{"-x LD_PRELOAD=a.so+ p", "-genv LD_PRELOAD a.so+ p", "p env LD_PRELOAD=a.so -x LD_PRELOAD=a.so", "-x LD_PRELOAD p", "-env LD_PRELOAD"} {
 		args := strings.Fields(strings.ReplaceAll(want, "+", ""))
-		if keepPreloaded(args); strings.Join(args, " ") != strings.ReplaceAll(want, "+", ":"+rankenv.FabricLibrary) {
+		if args = keepPreloaded(args); strings.Join(args, " ") != strings.ReplaceAll(want, "+", ":"+rankenv.FabricLibrary) {
 			t.Errorf("%s: %q", want, args)
 		}
 	}
 }
 
 func TestFabricSettingsOfALauncher(t *testing.T) {
-	got := exported(strings.Fields("mpirun -x UCX_IB_SL=3 -x HOME -genv LAM_FABRIC_SL 16 --x A=b=c p B=1 -env"))
+	got := exported(strings.Fields("-x UCX_IB_SL=3 -x HOME -genv LAM_FABRIC_SL 16 --x A=b=c p -x B=1 -env"))
 	if want := "UCX_IB_SL=3 LAM_FABRIC_SL=16 A=b=c"; strings.Join(got, " ") != want {
 		t.Errorf("%q, want %s", got, want)
 	}
@@ -44,7 +45,7 @@ func TestFabricSettingsOfALauncher(t *testing.T) {
 func TestFabricInAScript(t *testing.T) {
 	for env, ok := range map[string]bool{"": true, "LAM_HOSTFILE=h": false, "LAM_HOSTFILE=h LAM_FABRIC=rdma LAM_FABRIC_POD=@p": true} {
 		p := Process{Environ: strings.Fields(env)}
-		if err := p.checkScriptFabric(flagWord{name: "fabric", values: []string{"rdma"}}); (err == nil) != ok {
+		if err := p.checkScriptFabric(mpilib.Option{Name: "fabric", Values: []string{"rdma"}}); (err == nil) != ok {
 			t.Errorf("%q: %v", env, err)
 		}
 	}
@@ -54,7 +55,7 @@ func TestLibraryInAScript(t *testing.T) {
 	const several = "LAM_HOSTFILE=h LAM_FABRIC_MPI="
 	for env, ok := range map[string]bool{"": true, several: false, several + "/b/lib/libmpi.so.12": false, several + "/a/lib/libmpi.so.12": true} {
 		p := Process{Environ: strings.Fields(env), Dir: "/a"}
-		if err := p.checkScriptLibrary(flagWord{name: libraryOption, values: []string{"lib/"}}); (err == nil) != ok {
+		if err := p.checkScriptLibrary(mpilib.Option{Name: libraryOption, Values: []string{"lib/"}}); (err == nil) != ok {
 			t.Errorf("%q: %v", env, err)
 		}
 	}

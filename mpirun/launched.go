@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/internal/config"
+	"github.com/lampause/lampause/internal/mpilib"
 	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
 )
@@ -42,7 +43,7 @@ func parseLaunched(by launcher, args []string, set *config.Settings) (l launched
 func (l *launched) takePrograms(args []string, ours []option, first bool) (err error) {
 	for several := true; several; first = false {
 		var part []string
-		part, args, several = cutProgram(args)
+		part, args, several = mpilib.CutSegment(args)
 		if part, err = l.takeOptions(part, ours, first); err != nil {
 			return err
 		}
@@ -83,14 +84,11 @@ func (l *launched) takeFile(ours []option) error {
 
 // takeOptions takes the options in front of a program and returns the program.
 func (l *launched) takeOptions(args []string, ours []option, first bool) ([]string, error) {
-	for isFlag(args) {
-		if args[0] == "--" {
-			return args[1:], nil
-		}
-		w, rest := cutFlag(args, l.by.values)
+	for mpilib.StartsWithOption(args) {
+		w, rest := mpilib.CutOption(args, mpilib.ValueCount)
 		if !isOurs(w, ours) {
-			if own := l.by.calls[w.name]; own != "" {
-				w.text = append([]string{own}, w.values...)
+			if own := l.by.calls[w.Name]; own != "" {
+				w.Words = append([]string{own}, w.Values...)
 			}
 			if err := l.note(w); err != nil {
 				return nil, err
@@ -107,43 +105,43 @@ func (l *launched) takeOptions(args []string, ours []option, first bool) ([]stri
 		}
 		args = rest
 	}
-	return args, nil
+	return trimDashes(args), nil
 }
 
 // withPodInterface returns the words of an option, with the pods' network interface in place of the hosts'.
-func withPodInterface(w flagWord) []string {
-	if w.name == "iface" && len(w.values) == 1 {
+func withPodInterface(w mpilib.Option) []string {
+	if w.Name == "iface" && len(w.Values) == 1 {
 		return []string{"-iface", rankenv.PodLink}
 	}
-	if strings.HasSuffix(w.name, "mca") && len(w.values) == 2 {
-		if value, ok := rankenv.PodInterfaces(w.values[0]); ok {
-			return []string{w.text[0], w.values[0], value}
+	if strings.HasSuffix(w.Name, "mca") && len(w.Values) == 2 {
+		if value, ok := rankenv.PodInterfaces(w.Values[0]); ok {
+			return []string{w.Words[0], w.Values[0], value}
 		}
 	}
-	return w.text
+	return w.Words
 }
 
 // isOurs reports whether an option is lampause's. Open MPI 5 has --output with other
 // words.
-func isOurs(w flagWord, ours []option) bool {
-	if w.name == "output" && len(w.values) == 1 && w.values[0] != job.OutputLive && w.values[0] != job.OutputCommitted {
+func isOurs(w mpilib.Option, ours []option) bool {
+	if w.Name == "output" && len(w.Values) == 1 && w.Values[0] != job.OutputLive && w.Values[0] != job.OutputCommitted {
 		return false
 	}
-	return slices.ContainsFunc(ours, func(o option) bool { return slices.Contains(o.names, w.name) })
+	return slices.ContainsFunc(ours, func(o option) bool { return slices.Contains(o.names, w.Name) })
 }
 
 // note records the launcher options that determine which nodes the job needs and where the first
 // program is.
-func (l *launched) note(w flagWord) (err error) {
-	value := strings.Join(w.values, " ")
+func (l *launched) note(w mpilib.Option) (err error) {
+	value := strings.Join(w.Values, " ")
 	count := func() int {
 		n, e := number(value, "processes", 1, job.MaxRanks)
 		if e != nil {
-			err = fail(job.ExitUsage, "%s: %w", dashed(w.name), e)
+			err = fail(job.ExitUsage, "%s: %w", dashed(w.Name), e)
 		}
 		return n
 	}
-	switch w.name {
+	switch w.Name {
 	case "n", "np", "c":
 		l.slots += count()
 	case "N", "npernode", "ppn":
@@ -151,7 +149,7 @@ func (l *launched) note(w flagWord) (err error) {
 	case "q", "quiet":
 		l.quiet = true
 	case "configfile", "app":
-		l.configFile, l.fileArgs = value, [2]int{len(l.args), len(l.args) + len(w.text)}
+		l.configFile, l.fileArgs = value, [2]int{len(l.args), len(l.args) + len(w.Words)}
 	case "wdir", "wd":
 		if l.words == nil {
 			l.dir = value
@@ -206,10 +204,10 @@ func (l *launched) spec(ctx context.Context, environ []string, dir string) (job.
 		l.name = nameAfter(path)
 	}
 	if l.fabric != "" {
-		keepPreloaded(l.args)
+		l.args = keepPreloaded(l.args)
 	}
 	if l.substitute != "" {
-		amend(l.args, "LD_LIBRARY_PATH", rankenv.SearchStubs)
+		l.args = amend(l.args, "LD_LIBRARY_PATH", rankenv.SearchStubs)
 	}
 	env = append(env, rankenv.FromFiles(env, with)...)
 	spec := l.options.spec(job.Program{Ranks: 1, Argv: append([]string{with}, l.args...), Env: env, Dir: dir}, hosts)

@@ -73,7 +73,7 @@ func (p Process) launcherLine(ctx context.Context, args []string) (argv []string
 
 // sortedLine is a command line without lampause's options.
 type sortedLine struct {
-	flags   []flagWord
+	flags   []mpilib.Option
 	rest    []string // from the first program on
 	kind    string   // of the launcher; "" if it is not known
 	program string   // the file that shows it, if any
@@ -83,14 +83,14 @@ func (p Process) sortLine(ctx context.Context, args []string) (l sortedLine, _ e
 	said := p.Presets.Get("LAM_LAUNCHER")
 	l.kind = p.launcherFor(ctx, args, said)
 	dir, inFile := p.Dir, []string(nil)
-	for isFlag(args) && args[0] != "--" {
-		var w flagWord
-		if w, args = cutFlag(args, anyValues); !isOurs(w, lamOptions()) {
+	for mpilib.StartsWithOption(args) {
+		var w mpilib.Option
+		if w, args = mpilib.CutOption(args, anyValues); !isOurs(w, lamOptions()) {
 			l.flags = append(l.flags, w)
 		} else if err := cmp.Or(p.checkScriptFabric(w), p.checkScriptLibrary(w)); err != nil {
 			return l, err
 		}
-		switch value := strings.Join(w.values, " "); w.name {
+		switch value := strings.Join(w.Values, " "); w.Name {
 		case launcherOption:
 			said = value
 		case "wdir", "wd":
@@ -99,9 +99,7 @@ func (p Process) sortLine(ctx context.Context, args []string) (l sortedLine, _ e
 			inFile, _ = readPrograms(value) // the launcher reports the error
 		}
 	}
-	if l.rest = args; len(args) > 0 && args[0] == "--" {
-		l.rest = args[1:]
-	}
+	l.rest = trimDashes(args)
 	if said == launcherPMI {
 		l.kind = job.LauncherHydra
 	}
@@ -121,16 +119,16 @@ func (p Process) sortLine(ctx context.Context, args []string) (l sortedLine, _ e
 }
 
 // spell returns an option of this mpirun in the launcher's words.
-func (l launcher) spell(w flagWord) []string {
-	if own := l.calls[w.name]; own != "" {
-		return append([]string{own}, w.values...)
+func (l launcher) spell(w mpilib.Option) []string {
+	if own := l.calls[w.Name]; own != "" {
+		return append([]string{own}, w.Values...)
 	}
 	if l.kind != job.LauncherHydra {
-		return w.text
+		return w.Words
 	}
-	switch w.name {
+	switch w.Name {
 	case "x":
-		if name, value, assigns := strings.Cut(strings.Join(w.values, ""), "="); assigns {
+		if name, value, assigns := strings.Cut(strings.Join(w.Values, ""), "="); assigns {
 			return []string{"-genv", name, value}
 		}
 		return nil // hydra passes on every variable
@@ -142,9 +140,9 @@ func (l launcher) spell(w flagWord) []string {
 	for own, ours := range map[string]string{
 		"-n": "c", "-ppn": "N npernode perhost", "-hosts": "H host", "-f": "hostfile default-hostfile", "-wdir": "wd", "-configfile": "app", "-l": "label",
 	} {
-		if slices.Contains(strings.Fields(ours), w.name) {
-			return append([]string{own}, w.values...)
+		if slices.Contains(strings.Fields(ours), w.Name) {
+			return append([]string{own}, w.Values...)
 		}
 	}
-	return w.text
+	return w.Words
 }

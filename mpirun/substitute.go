@@ -53,11 +53,11 @@ func withSubstitute(s mpilib.Substitute, words []string, dir string, env []strin
 // checkScriptLibrary is checkScriptFabric for --mpi-library.
 //
 // Expected errors: *apierror.Error with job.ExitUsage.
-func (p Process) checkScriptLibrary(w flagWord) error {
-	if w.name != libraryOption || getenv(p.Environ, "LAM_HOSTFILE") == "" {
+func (p Process) checkScriptLibrary(w mpilib.Option) error {
+	if w.Name != libraryOption || getenv(p.Environ, "LAM_HOSTFILE") == "" {
 		return nil
 	}
-	dir := from(p.Dir, strings.Join(w.values, ""))
+	dir := from(p.Dir, strings.Join(w.Values, ""))
 	if dir != filepath.Dir(rankenv.MPILibraryOf(p.Environ)) {
 		return fail(job.ExitUsage, "--mpi-library: holds for the whole of a protected script: give --lam-mpi-library=%s to lam sbatch, lam protect or lam srun", dir)
 	}

@@ -6,6 +6,8 @@
 // File inspects the program's file before it is started; InitFlag finds the place in
 // a running process that tells whether MPI_Init was called, for programs that a
 // script or an interpreter starts.
+//
+// Options and CutOption parse the command lines of all launchers.
 package mpilib
 
 import (

@@ -3,8 +3,9 @@ package rankenv
 import (
 	"maps"
 	"net/url"
-	"path/filepath"
 	"slices"
+
+	"github.com/lampause/lampause/internal/mpilib"
 )
 
 // Make records in these variables what Overrule has to know.
@@ -53,15 +54,11 @@ func Overrule(env []string, exe string, argv []string) []string {
 // launcherIn returns the path of the MPI launcher that a command line runs, also behind a wrapper, or "".
 func launcherIn(exe string, argv []string) string {
 	for _, word := range slices.Concat([]string{exe}, argv) {
-		if isLauncher(word) {
+		if mpilib.IsLauncher(word) {
 			return word
 		}
 	}
 	return ""
-}
-
-func isLauncher(path string) bool {
-	return matches(filepath.Base(path), "mpirun*", "mpiexec*", "orterun*", "prte*")
 }
 
 // Launches reports whether a command line has a launcher. Without one, what is overruled depends only on the environment.
@@ -69,7 +66,7 @@ func Launches(exe string, argv []string) bool { return launcherIn(exe, argv) != 
 
 // WrapsLauncher reports whether a command line is to start a launcher, as those of env and time can.
 func WrapsLauncher(exe string, argv []string) bool {
-	return !isLauncher(exe) && slices.ContainsFunc(argv, isLauncher)
+	return !mpilib.IsLauncher(exe) && slices.ContainsFunc(argv, mpilib.IsLauncher)
 }
 
 func (v vars) recordChanges(given vars) {

@@ -81,6 +81,8 @@ func TestOverruleOptions(t *testing.T) {
 		"-iface ib0 -genv I_MPI_OFI_PROVIDER mlx -n 1 a -iface ib0 : -env FI_PROVIDER verbs b": "-iface eth0 -n 1 a -iface ib0 : -env FI_PROVIDER tcp b",
 		"--mca osc ucx --mca btl self,tcp --mca coll ^han app --mca pml ucx":                   "",
 		"--mca pml": "",
+		"-genvall ./solver -env FI_PROVIDER verbs -x I_MPI_FABRICS=ofa -iface 3": "",
+		"-iface=ib0 -x=FI_PROVIDER=verbs --new solver -iface 3":                  "-iface=eth0 -x=FI_PROVIDER=tcp --new solver -iface 3",
 	} {
 		argv := strings.Fields("mpirun " + line)
 		if got := strings.Join(OverruleOptions(env, "/bin/orterun", argv), " "); strings.TrimPrefix(got, "mpirun ") != want {

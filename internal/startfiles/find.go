@@ -62,7 +62,7 @@ func namesHosts(before []string) bool {
 		return false
 	}
 	option := strings.TrimLeft(before[len(before)-1], "-")
-	return option == "hostfile" || option == "machinefile" || option == "f" && strings.HasPrefix(filepath.Base(before[0]), "mpiexec")
+	return option == "hostfile" || option == "machinefile" || option == "f" && mpilib.IsLauncher(before[0])
 }
 
 func (f *finder) getenv(key string) string {

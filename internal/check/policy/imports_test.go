@@ -102,7 +102,7 @@ func layers() []struct {
 		{"internal/host/statefile", []string{"job"}, "a leaf"},
 		{"internal/aside", []string{"job", "internal/host/statefile", "internal/kernel/filesys"}, "what a rollback discards"},
 		{"internal/trust", []string{"job", "internal/host/statefile"}, "who belongs to a cluster"},
-		{"internal/rankenv", []string{"job", "internal/kernel/arch", "internal/host/companion", "internal/host/statefile"}, "a leaf"},
+		{"internal/rankenv", []string{"job", "internal/mpilib", "internal/kernel/arch", "internal/host/companion", "internal/host/statefile"}, "a leaf"},
 		{"internal/mpilib", []string{"internal/kernel/arch"}, "a leaf"},
 		{"internal/syspath", []string{"job"}, "whose a file is"},
 		{"internal/startfiles", []string{"job", "image", "internal/filever", "internal/mpilib", "internal/state/helper", "internal/syspath"}, "the files that a command line names"},
