@@ -1,6 +1,8 @@
 // What this component needs of Open MPI 4's binary interface, which all its releases share. Handles are pointers.
+// Each structure is checked against the loaded library before it is written.
 #pragma once
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/uio.h>
@@ -47,6 +49,7 @@ struct osc_component {
   struct component base;
   void *init, *query;
   select_call *select;
+  void *finalize;
 };
 
 // The beginning of ompi_osc_base_module_t, of which each window has its own.
@@ -65,6 +68,8 @@ struct osc_module {
 
 // The end of ompi_win_t.
 struct window_end {
+  void *error_handler;
+  int error_handler_type;
   struct osc_module *module;
   int32_t accumulate_order;
 };
@@ -74,6 +79,9 @@ struct request_end {
   int (*start)(size_t count, request *);
   void *free, *cancel, *callback, *callback_data, *object;
   volatile int32_t sent, freed;
+  int kind;
+  void *comm;
+  datatype type;
 };
 
 // The beginning of mca_pml_base_module_t.
@@ -86,7 +94,6 @@ struct pml_module {
 
 // The library may have been loaded with RTLD_LOCAL, as by Python, so its symbols are looked up by name.
 #define FUNCTIONS(X)                                                                             \
-  X(PMPI_Get_library_version, int, (char *, int *))                                              \
   X(PMPI_Op_create, int, (void (*)(void *, void *, int *, datatype *), int, operation *))        \
   X(PMPI_Op_free, int, (operation *))                                                            \
   X(PMPI_Request_free, int, (request *))                                                         \
@@ -99,7 +106,6 @@ struct pml_module {
   X(PMPI_Win_flush_local, int, (int, window))                                                    \
   X(ompi_datatype_get_single_predefined_type_from_args, datatype, (datatype))                    \
   X(ompi_datatype_pack_description_length, size_t, (datatype))                                   \
-  X(ompi_hook_base_register_callbacks, int, (struct hook_component *))                           \
   X(opal_convertor_create, void *, (int32_t, int32_t))                                           \
   X(opal_convertor_prepare_for_send, int32_t, (void *, datatype, size_t, const void *))          \
   X(opal_convertor_raw, int32_t, (void *, struct iovec *, uint32_t *, size_t *))
@@ -107,6 +113,7 @@ struct pml_module {
 #define VARIABLES(X)                                   \
   X(mca_pml, struct pml_module)                        \
   X(mca_pml_base_selected_component, struct component) \
+  X(ompi_mpi_errors_are_fatal, void)                   \
   X(ompi_mpi_op_no_op, struct operation)               \
   X(ompi_request_t_class, struct object_class)         \
   X(ompi_win_t_class, struct object_class)             \
@@ -121,6 +128,18 @@ struct library {
 };
 extern struct library mpi;
 
-// These put the corrections in place, after MPI_Init. Either component may be NULL.
-void correct_windows(struct osc_component *pt2pt, struct osc_component *rdma);
-void correct_buffered_sends(void);
+void *find_symbol(const char *name);
+
+// These put the corrections in place, after MPI_Init, and return NULL. If a structure differs, they change nothing
+// and return its name. Either component may be NULL.
+const char *correct_windows(struct osc_component *pt2pt, struct osc_component *rdma);
+const char *correct_buffered_sends(void);
+
+bool is_in_library_of(const void *address, const void *known);
+// If a build hides the name, any address in the component's library passes.
+bool is_function(const void *address, const char *name, const void *component);
+bool is_component(const struct component *c, const char *framework, int version, const char *name);
+bool is_class(const struct object_class *c, size_t least_size);
+
+bool is_first_local_rank(void);
+void report_difference(const char *what, const char *consequence);

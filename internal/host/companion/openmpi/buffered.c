@@ -27,16 +27,36 @@ static int start(size_t count, request *requests) {
   return error;
 }
 
+// Checks the members around those that are written, in a request that send_init has just made.
+static bool is_new_request(const struct request_end *end, const void *comm, datatype type) {
+  return (end->start == ob1.start || end->start == start) && end->object == comm && end->sent == 1 && !end->freed &&
+         end->comm == comm && end->type == type;
+}
+
 // ob1 uses freed requests again, and leaves their start function as it is.
 static int send_init(const void *buffer, size_t count, datatype type, int rank, int tag, int mode, void *comm,
                      request *r) {
   const int error = ob1.send_init(buffer, count, type, rank, tag, mode, comm, r);
-  if (!error) end_of(*r)->start = mode == SEND_BUFFERED ? start : ob1.start;
-  return error;
+  if (error) return error;
+  if (is_new_request(end_of(*r), comm, type)) {
+    end_of(*r)->start = mode == SEND_BUFFERED ? start : ob1.start;
+  } else if (mode == SEND_BUFFERED) {
+    report_difference("ompi_request_t", "MPI_Bsend_init is refused");
+    mpi.PMPI_Request_free(r);
+    return NOT_SUPPORTED;
+  }
+  return SUCCESS;
 }
 
-void correct_buffered_sends(void) {
-  if (strcmp(mpi.mca_pml_base_selected_component->name, "ob1") != 0) return;
+const char *correct_buffered_sends(void) {
+  if (strcmp(mpi.mca_pml_base_selected_component->name, "ob1") != 0) return NULL;
+  const void *component = find_symbol("mca_pml_ob1_component");
+  if (!is_class(mpi.ompi_request_t_class, offsetof(struct request_end, sent))) return "opal_class_t";
+  if (!is_function(mpi.mca_pml->send_init, "mca_pml_ob1_isend_init", component) ||
+      !is_function(mpi.mca_pml->start, "mca_pml_ob1_start", component)) {
+    return "mca_pml_base_module_t";
+  }
   ob1 = *mpi.mca_pml;
   mpi.mca_pml->send_init = send_init;
+  return NULL;
 }

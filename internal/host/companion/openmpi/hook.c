@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/sendfile.h>
+#include <sysexits.h>
 #include <unistd.h>
 
 #include "openmpi/abi.h"
@@ -16,7 +17,7 @@ struct library mpi;
 static void *libmpi;
 
 // Components are either built in, or loaded with RTLD_GLOBAL. The program has its own copy of variables that it uses.
-static void *find(const char *name) {
+void *find_symbol(const char *name) {
   void *symbol = dlsym(RTLD_DEFAULT, name);
   return symbol ? symbol : dlsym(libmpi, name);
 }
@@ -25,17 +26,38 @@ static bool finds_open_mpi_4(void) {
   char version[256];  // MPI_MAX_LIBRARY_VERSION_STRING
   int length;
   libmpi = dlopen("libmpi.so.40", RTLD_LAZY | RTLD_NOLOAD);
+  int (*get_version)(char *, int *) = find_symbol("PMPI_Get_library_version");
+  return get_version && get_version(version, &length) == SUCCESS && strncmp(version, "Open MPI v4.", 12) == 0;
+}
+
+// Fills mpi. Returns the name of a missing symbol, or NULL.
+static const char *load_symbols(void) {
 #define FIND(name, ...) \
-  if (!(mpi.name = find(#name))) return false;
+  if (!(mpi.name = find_symbol(#name))) return #name;
   FUNCTIONS(FIND)
   VARIABLES(FIND)
-  return mpi.PMPI_Get_library_version(version, &length) == SUCCESS && strncmp(version, "Open MPI v4.", 12) == 0;
+  return NULL;
+}
+
+// Has the library close its components for windows, which takes no knowledge of any structure.
+static void refuse_all_windows(const char *difference) {
+  int (*close_components)(void) = find_symbol("ompi_osc_base_finalize");
+  if (!close_components || close_components() != SUCCESS) {
+    report_difference(difference, "the program is ended");
+    _exit(EX_SOFTWARE);
+  }
+  if (is_first_local_rank()) report_difference(difference, "windows are refused");
 }
 
 static void after_init(void) {
   if (!finds_open_mpi_4()) return;
-  correct_windows(find("mca_osc_pt2pt_component"), find("mca_osc_rdma_component"));
-  correct_buffered_sends();
+  const char *in_windows = load_symbols(), *in_sends = in_windows;
+  if (!in_windows) {
+    in_windows = correct_windows(find_symbol("mca_osc_pt2pt_component"), find_symbol("mca_osc_rdma_component"));
+    in_sends = correct_buffered_sends();
+  }
+  if (in_windows) refuse_all_windows(in_windows);
+  if (in_sends && is_first_local_rank()) report_difference(in_sends, "requests of MPI_Bsend_init may send old data");
 }
 
 // Returns this component in a copy of its file that only this process has, or NULL. A checkpoint holds that copy,
@@ -63,8 +85,9 @@ static int open_component(void) {
   setenv("OMPI_MCA_osc_rdma_network_max_amo", "0", 0);
   // With more receives, osc pt2pt lets later calls overtake an accumulation that waits.
   setenv("OMPI_MCA_osc_pt2pt_receive_count", "1", 0);
-  struct hook_component *copy = private_copy();
-  return copy && mpi.ompi_hook_base_register_callbacks(copy) == SUCCESS ? NOT_AVAILABLE : SUCCESS;
+  int (*register_hook)(struct hook_component *) = find_symbol("ompi_hook_base_register_callbacks");
+  struct hook_component *copy = register_hook ? private_copy() : NULL;
+  return copy && register_hook(copy) == SUCCESS ? NOT_AVAILABLE : SUCCESS;
 }
 
 __attribute__((visibility("default"))) struct hook_component mca_hook_lampause_component = {

@@ -89,8 +89,7 @@ static datatype element_of(datatype type) {
 // Only the first rank of each node says it.
 static void tell_of_pieces(void) {
   static _Atomic bool told;
-  const char *rank = getenv("OMPI_COMM_WORLD_LOCAL_RANK");
-  if (told || (rank && strcmp(rank, "0") != 0)) return;
+  if (told || !is_first_local_rank()) return;
   told = true;
   (void)fputs(
       "lam: Open MPI 4 gets some long MPI_Accumulate and MPI_Get_accumulate calls with derived datatypes wrong, so "
@@ -211,11 +210,24 @@ static int compare_and_swap(const void *source, const void *compare, void *resul
   return error;
 }
 
-static struct osc_module *module_of(window w) {
-  return ((struct window_end *)((char *)w + mpi.ompi_win_t_class->size) - 1)->module;
+static struct window_end *end_of(window w) { return (struct window_end *)((char *)w + mpi.ompi_win_t_class->size) - 1; }
+
+// Checks a window that has no component yet.
+static bool is_new_window(window w) {
+  return end_of(w)->error_handler == mpi.ompi_mpi_errors_are_fatal && !end_of(w)->module;
 }
 
+static int refuse_window(const char *difference) {
+  report_difference(difference, "windows are refused");
+  return NOT_SUPPORTED;
+}
+
+// Whether a member of a module is the component's function of the same name.
+#define HAS(module, component, member) \
+  is_function((module)->member, "ompi_osc_" #component "_" #member, select_in_##component)
+
 static int select_pt2pt(window w, void **base, size_t size, int unit, void *comm, void *info, int flavor, int *model) {
+  if (!is_new_window(w)) return refuse_window("ompi_win_t");
   const int error = select_in_pt2pt(w, base, size, unit, comm, info, flavor, model);
   if (error == NOT_SUPPORTED) {
     (void)fputs(
@@ -224,7 +236,11 @@ static int select_pt2pt(window w, void **base, size_t size, int unit, void *comm
         stderr);
   }
   if (error) return error;
-  struct osc_module *module = module_of(w);
+  struct osc_module *module = end_of(w)->module;
+  if (!module || !HAS(module, pt2pt, accumulate) || !HAS(module, pt2pt, raccumulate) ||
+      !HAS(module, pt2pt, get_accumulate) || !HAS(module, pt2pt, rget_accumulate)) {
+    return refuse_window("ompi_osc_base_module_t");
+  }
   pt2pt = *module;
   module->accumulate = accumulate;
   module->raccumulate = raccumulate;
@@ -234,14 +250,31 @@ static int select_pt2pt(window w, void **base, size_t size, int unit, void *comm
 }
 
 static int select_rdma(window w, void **base, size_t size, int unit, void *comm, void *info, int flavor, int *model) {
+  if (!is_new_window(w)) return refuse_window("ompi_win_t");
   const int error = select_in_rdma(w, base, size, unit, comm, info, flavor, model);
   if (error) return error;
-  rdma = *module_of(w);
-  module_of(w)->compare_and_swap = compare_and_swap;
+  struct osc_module *module = end_of(w)->module;
+  if (!module || !HAS(module, rdma, compare_and_swap) || !HAS(module, rdma, get_accumulate)) {
+    return refuse_window("ompi_osc_base_module_t");
+  }
+  rdma = *module;
+  module->compare_and_swap = compare_and_swap;
   return SUCCESS;
 }
 
-void correct_windows(struct osc_component *with_pt2pt, struct osc_component *with_rdma) {
+// The functions of a component have no exported names to compare with.
+static bool is_osc_component(const struct osc_component *c, const char *name) {
+  return is_component(&c->base, "osc", 3, name) && is_in_library_of(c->init, c) && is_in_library_of(c->query, c) &&
+         is_in_library_of(c->select, c) && is_in_library_of(c->finalize, c);
+}
+
+const char *correct_windows(struct osc_component *with_pt2pt, struct osc_component *with_rdma) {
+  if (!is_class(mpi.ompi_win_t_class, sizeof(struct window_end)) || !is_class(mpi.opal_convertor_t_class, 1)) {
+    return "opal_class_t";
+  }
+  if ((with_pt2pt && !is_osc_component(with_pt2pt, "pt2pt")) || (with_rdma && !is_osc_component(with_rdma, "rdma"))) {
+    return "ompi_osc_base_component_t";
+  }
   if (with_pt2pt) {
     select_in_pt2pt = with_pt2pt->select;
     with_pt2pt->select = select_pt2pt;
@@ -250,4 +283,5 @@ void correct_windows(struct osc_component *with_pt2pt, struct osc_component *wit
     select_in_rdma = with_rdma->select;
     with_rdma->select = select_rdma;
   }
+  return NULL;
 }
