@@ -6,28 +6,27 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/intercept"
 	"github.com/lampause/lampause/journal/internal/call"
 )
 
+// fileHandler is the intercept.Handler for the calls that change files.
+type fileHandler struct{ w *Witness }
+
+func (h fileHandler) Handle(c *intercept.Call) bool {
+	if c.EnsureProgress() {
+		(&request{Call: c, w: h.w}).answer()
+	}
+	return true
+}
+
 // answer records what the call may change, and lets it go on.
 func (r *request) answer() {
-	if int(r.TID) == r.starter { // init itself
-		r.goOn()
-		return
-	}
-	if _, replayed := r.repeats.answers.Load(r.TID); !replayed {
-		if r.pending.finish(r.TID); translate(r) {
-			return
-		}
-	}
-	if r.forTracer() || placeLibrary(r) || !r.holdCaller() || redirect(r) || answerIDs(r) {
-		return
-	}
-	if r.files == nil || r.noteSeen() {
-		r.goOn()
-		return
-	}
 	c, known := calls[r.NR]
+	if r.noteSeen() || !known {
+		r.Continue()
+		return
+	}
 	r.op = c.op
 	for _, n := range c.names {
 		r.names = append(r.names, r.at(n[0], n[1]))
@@ -37,18 +36,18 @@ func (r *request) answer() {
 	}
 	r.noteWatched()
 	r.awaitRelay()
-	if r.reads && r.err == nil && r.onlyReads() && !ofSystem(r.names[0].Name) {
-		r.files.Reading(r.located(r.names[0]))
+	if r.w.reads && r.err == nil && r.onlyReads() && !ofSystem(r.names[0].Name) {
+		r.w.files.Reading(r.located(r.names[0]))
 	}
 	in, err := r.intent(c)
 	switch {
-	case !known, errors.Is(err, errHarmless), errors.Is(err, errKernel):
-		r.goOn()
+	case errors.Is(err, errHarmless), errors.Is(err, intercept.ErrInvalid):
+		r.Continue()
 	case err != nil:
-		r.say(fmt.Errorf("a call of process %d is not understood, and what it changes may not go back: %w", r.TID, err))
-		r.goOn()
-	case !r.getsAnswer() && !r.waits(): // what was read may be of another call
-		r.goOn()
+		r.Report(fmt.Errorf("a call of process %d is not understood, and what it changes may not go back: %w", r.TID, err))
+		r.Continue()
+	case !r.GetsAnswer() && !r.Waits(): // what was read may be of another call
+		r.Continue()
 	default:
 		record(&caller{request: r}, in)
 	}
@@ -57,7 +56,7 @@ func (r *request) answer() {
 // record has the journal prepare a call, and answers it.
 func record(c *caller, in call.Intent) {
 	res := c.prepare(in)
-	if res.Watched || c.eager && res.MayGrow && !res.Answered && c.Watches(leastWatched) {
+	if res.Watched || c.w.eager && res.MayGrow && !res.Answered && c.Watches(leastWatched) {
 		if openWatched(c, in.Flags, res) {
 			return
 		}
@@ -67,31 +66,43 @@ func record(c *caller, in call.Intent) {
 	switch {
 	case res.Answered:
 		res.Finish()
-		c.complete(0, res.Errno)
+		c.Return(0, res.Errno)
 	case len(res.Pending) > 0:
-		c.made = c.pending.add(c.calls.interceptor, &c.Announced, res)
-		fallthrough
+		c.ContinueFor(c.w.pending.add(c.Call, res))
 	default:
-		c.goOn()
+		c.Continue()
 	}
 }
 
 // openWatched answers an open with a descriptor whose writes are announced, and finishes res. It returns false if the
 // file could not be opened.
 func openWatched(c *caller, flags int, res call.Result) bool {
-	cloexec := flags&unix.O_CLOEXEC != 0
-	if traced := c.listeners.traced; traced != nil {
-		fd, err := traced.Make(c.ID, uint64(c.NR), c.Args[:]...) //nolint:gosec // the number of a call
-		if res.Finish(); err == nil {
-			c.complete(traced.renumber(c.request, fd, cloexec), 0)
-		}
-		return err == nil
+	return c.OpenInRange(intercept.Opening{
+		First: intercept.FirstWatched, Last: intercept.LastWatched, CloseOnExec: flags&unix.O_CLOEXEC != 0, Free: freeWatched, Made: res.Finish,
+		Open: func() (int, error) { return openForCaller(c, flags, !res.Watched) },
+		Missed: func(again *intercept.Call, pid, fd int) {
+			(&request{Call: again, w: c.w}).onOpen(pid, fd, c.w.files.NoteUnannounced)
+		},
+	})
+}
+
+// freeWatched returns a number whose writes are announced. It returns none when there is no such number, or the caller
+// may count on the lowest.
+func freeWatched(c *intercept.Call) int {
+	if c.Thread.Crowded() { // another thread may get our number
+		return none
 	}
-	fd, err := openForCaller(c, flags, !res.Watched)
-	if res.Finish(); err == nil {
-		c.give(fd, cloexec)
+	return c.Thread.FreeWatched()
+}
+
+// recordPermissions is ids.Handler.Record.
+func (w *Witness) recordPermissions(c *intercept.Call, fd int) (done func()) {
+	r := &request{Call: c, w: w}
+	if fd = r.fileForInit(fd); w.files == nil || fd == none {
+		return func() {}
 	}
-	return err == nil
+	res := (&caller{request: r}).prepare(call.Intent{Op: call.Permissions, Name: call.Name{Dir: fd}})
+	return res.Finish
 }
 
 func (c *caller) prepare(in call.Intent) call.Result {
@@ -99,15 +110,15 @@ func (c *caller) prepare(in call.Intent) call.Result {
 	err := c.leaveRoot(&in)
 	var res call.Result
 	if err == nil {
-		res, err = c.files.Prepare(in)
+		res, err = c.w.files.Prepare(in)
 	} else if errors.As(err, new(unix.Errno)) { // the call fails in the same way
 		err = nil
 	}
 	if err != nil {
-		c.say(fmt.Errorf("%s may not go back: %w", describe(c.request, in.Name), err))
+		c.Report(fmt.Errorf("%s may not go back: %w", describe(c.request, in.Name), err))
 	}
 	for _, name := range res.Outside {
-		c.outside.add(&c.outside.files, name)
+		c.w.outside.add(&c.w.outside.files, name)
 	}
 	return res
 }
@@ -122,11 +133,9 @@ func openForCaller(c *caller, flags int, mayCreate bool) (int, error) {
 		flags &^= unix.O_CREAT
 	}
 	if flags&unix.O_CREAT != 0 {
-		who, err := c.identity()
-		if err != nil {
+		if err := c.Thread.AdoptUmask(); err != nil {
 			return none, err
 		}
-		unix.Umask(who.umask)
 	}
 	fd, err := unix.Openat(n.Dir, n.Path, flags&^unix.O_CLOEXEC|unix.O_NONBLOCK, c.mode)
 	if err != nil {
@@ -137,11 +146,4 @@ func openForCaller(c *caller, flags int, mayCreate bool) (int, error) {
 		_ = unix.Close(fd) // nothing was written
 	}
 	return fd, err
-}
-
-// say remembers that an answer did not get through. A call that was interrupted will come again.
-func (r *request) say(err error) {
-	if err != nil && (r.getsAnswer() || r.waits()) {
-		r.outside.add(&r.outside.unseen, err.Error())
-	}
 }

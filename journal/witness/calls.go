@@ -81,15 +81,12 @@ var calls = map[int32]fileCall{
 	unix.SYS_REMOVEXATTRAT: {call.Permissions, byDir, untrusted},
 
 	unix.SYS_LANDLOCK_RESTRICT_SELF: {decode: func(r *request, _ *call.Intent) error {
-		r.confined.Store(true)
+		r.Thread.NoteLandlock()
 		return errHarmless
 	}},
 }
 
 const lookUpFlags = unix.AT_SYMLINK_NOFOLLOW | unix.AT_EMPTY_PATH
-
-// arg returns an argument that is an int for the kernel.
-func (r *request) arg(n int) int { return int(int32(r.Args[n])) } //nolint:gosec // as the kernel does
 
 // intent describes a call whose names have been read.
 //
@@ -101,7 +98,7 @@ func (r *request) intent(c fileCall) (in call.Intent, err error) {
 			return in, err
 		}
 	}
-	if len(r.names) == 0 && r.arg(0) < 0 {
+	if len(r.names) == 0 && r.Int(0) < 0 {
 		return in, errHarmless
 	}
 	if len(r.names) == 0 {
@@ -123,8 +120,7 @@ func (r *request) intent(c fileCall) (in call.Intent, err error) {
 
 func nameOf(r *request, n name) call.Name {
 	if n.via != "" {
-		n.Dir = none
-		_ = r.peeks.use(entry{int(r.TID), ""}, unix.O_PATH, func(dir int) error { n.Dir = dir; return nil }) // else caller.Open fails
+		n.Dir = r.Thread.ProcDir() // without one, caller.Open fails
 	}
 	return call.Name{Dir: n.Dir, Path: n.Name, Via: n.via}
 }
@@ -139,7 +135,7 @@ func always(flags int) func(*request, *call.Intent) error {
 // knows leaves the errors of a call to the kernel if it has other flags in an argument.
 func knows(arg, flags int) func(*request, *call.Intent) error {
 	return func(r *request, _ *call.Intent) error {
-		r.mayFail = r.mayFail || r.arg(arg)&^flags != 0
+		r.mayFail = r.mayFail || r.Int(arg)&^flags != 0
 		return nil
 	}
 }
@@ -155,7 +151,7 @@ func decodeOpen(r *request, in *call.Intent) (err error) {
 		return errHarmless
 	}
 	if strings.HasSuffix(r.names[0].Name, "uid_map") { // a process gets all rights of a namespace that it made
-		r.mixed.Store(true)
+		r.Thread.NoteUserNamespace()
 	}
 	return nil
 }
@@ -167,15 +163,15 @@ func (r *request) openFlags() (int, error) {
 	switch r.NR {
 	case arch.SysOpen:
 		r.mode = uint32(r.Args[2]) //nolint:gosec // as the kernel takes it
-		return r.arg(1), nil
+		return r.Int(1), nil
 	case arch.SysCreat:
 		return unix.O_CREAT | unix.O_WRONLY | unix.O_TRUNC, nil
 	case unix.SYS_OPENAT:
 		r.mode = uint32(r.Args[3]) //nolint:gosec // as above
-		return r.arg(2), nil
+		return r.Int(2), nil
 	}
 	var how [3]uint64 // struct open_how, openat2(2)
-	err := r.words(2, how[:])
+	err := r.ReadWords(2, how[:])
 	const validFlags = 0o37777703 // VALID_OPEN_FLAGS, linux/fcntl.h
 	r.mayFail = r.Args[3] != 24 || how[2] != 0 || how[0]&^validFlags != 0 || how[1]>>12 != 0 || how[1] != 0 && how[0]&unix.O_CREAT == 0
 	r.mode = uint32(how[1] & 0o7777)
@@ -192,12 +188,12 @@ func (r *request) onlyReads() bool {
 }
 
 func decodeRename(r *request, in *call.Intent) error {
-	in.Flags, r.mayFail = r.arg(4)&(unix.RENAME_NOREPLACE|unix.RENAME_EXCHANGE), !call.ValidRename(r.arg(4))
+	in.Flags, r.mayFail = r.Int(4)&(unix.RENAME_NOREPLACE|unix.RENAME_EXCHANGE), !call.ValidRename(r.Int(4))
 	return nil
 }
 
 func decodeUnlink(r *request, in *call.Intent) error {
-	in.Flags, r.mayFail = r.arg(2)&unix.AT_REMOVEDIR, r.arg(2)&^unix.AT_REMOVEDIR != 0
+	in.Flags, r.mayFail = r.Int(2)&unix.AT_REMOVEDIR, r.Int(2)&^unix.AT_REMOVEDIR != 0
 	return nil
 }
 
@@ -221,8 +217,8 @@ func decodeMknod(mode int) func(*request, *call.Intent) error {
 // decodeBind finds the name that a unix socket makes. Source: unix(7).
 func decodeBind(r *request, in *call.Intent) error {
 	var addr [110]byte
-	n := min(r.arg(2), len(addr))
-	if n < 3 || r.read(r.Args[1], addr[:n]) != nil || binary.NativeEndian.Uint16(addr[:]) != unix.AF_UNIX || addr[2] == 0 {
+	n := min(r.Int(2), len(addr))
+	if n < 3 || r.Read(r.Args[1], addr[:n]) != nil || binary.NativeEndian.Uint16(addr[:]) != unix.AF_UNIX || addr[2] == 0 {
 		return errHarmless
 	}
 	name, _, _ := strings.Cut(string(addr[2:n]), "\x00")
@@ -238,7 +234,7 @@ func decodeTruncate(r *request, in *call.Intent) error {
 }
 
 func decodeFallocate(r *request, in *call.Intent) error {
-	if in.From = r.long(2); r.arg(1)&^unix.FALLOC_FL_KEEP_SIZE == 0 {
+	if in.From = r.long(2); r.Int(1)&^unix.FALLOC_FL_KEEP_SIZE == 0 {
 		in.From = math.MaxInt64
 	}
 	return nil
@@ -246,7 +242,7 @@ func decodeFallocate(r *request, in *call.Intent) error {
 
 // decodeSetFlags is for a descriptor that loses O_APPEND.
 func decodeSetFlags(r *request, in *call.Intent) error {
-	if info, err := r.info(int(r.TID), r.arg(0)); err == nil && info.Flags&unix.O_APPEND == 0 {
+	if info, err := r.Thread.FDInfo(r.Thread.ID, r.Int(0)); err == nil && info.Flags&unix.O_APPEND == 0 {
 		return errHarmless
 	}
 	in.Unsure = true
@@ -260,14 +256,14 @@ func (r *request) followsLast(n int) bool {
 		flags, _ := r.openFlags() // else the call fails
 		return call.Follows(flags)
 	case unix.SYS_LINKAT:
-		return n == 0 && r.arg(4)&unix.AT_SYMLINK_FOLLOW != 0
-	case unix.SYS_GETXATTRAT, unix.SYS_SETXATTRAT, unix.SYS_REMOVEXATTRAT, unix.SYS_STATX:
-		return r.arg(2)&unix.AT_SYMLINK_NOFOLLOW == 0
-	case unix.SYS_FCHMODAT2, unix.SYS_UTIMENSAT, unix.SYS_NEWFSTATAT:
-		return r.arg(3)&unix.AT_SYMLINK_NOFOLLOW == 0
+		return n == 0 && r.Int(4)&unix.AT_SYMLINK_FOLLOW != 0
+	case unix.SYS_SETXATTRAT, unix.SYS_REMOVEXATTRAT:
+		return r.Int(2)&unix.AT_SYMLINK_NOFOLLOW == 0
+	case unix.SYS_FCHMODAT2, unix.SYS_UTIMENSAT:
+		return r.Int(3)&unix.AT_SYMLINK_NOFOLLOW == 0
 	case unix.SYS_FCHOWNAT:
-		return r.arg(4)&unix.AT_SYMLINK_NOFOLLOW == 0
-	case arch.SysLchown, unix.SYS_LGETXATTR, unix.SYS_LSETXATTR, unix.SYS_LREMOVEXATTR, arch.SysLstat:
+		return r.Int(4)&unix.AT_SYMLINK_NOFOLLOW == 0
+	case arch.SysLchown, unix.SYS_LSETXATTR, unix.SYS_LREMOVEXATTR:
 		return false
 	}
 	return !r.op.OnNames()

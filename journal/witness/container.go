@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/intercept"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/internal/call"
@@ -18,32 +19,16 @@ import (
 // by the paths that the same files have for init. Calls on files that only the container has, and calls that its
 // mounts forbid, are left to the kernel.
 
-// contained reports whether the caller has a mount namespace of its own.
-func (r *request) contained() bool {
-	if !r.mixed.Load() {
-		return false
-	}
-	if r.space == 0 {
-		var st unix.Stat_t
-		if r.rights.asInit(func() error { return unix.Stat(procfs.Path(int(r.TID), "ns/mnt"), &st) }) != nil {
-			return false // it has ended
-		}
-		r.space = st.Ino
-	}
-	return r.space != r.view.space
-}
-
 // translate returns init's name for a name of a contained caller.
 func (r *request) translate(at journal.At) journal.At {
 	name, err := r.nameForInit(at)
 	if err == nil {
 		return journal.At{Dir: unix.AT_FDCWD, Name: name}
 	}
-	who, _ := r.identity()
 	switch {
-	case errors.Is(err, unix.EACCES) && who.caps == r.self.caps, errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENOTDIR),
+	case errors.Is(err, unix.EACCES) && r.Thread.HasOurCapabilities(), errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENOTDIR),
 		errors.Is(err, unix.ENAMETOOLONG):
-		r.fail(errKernel)
+		r.fail(intercept.ErrInvalid)
 	default:
 		r.fail(err)
 	}
@@ -51,32 +36,32 @@ func (r *request) translate(at journal.At) journal.At {
 }
 
 func (r *request) nameForInit(at journal.At) (string, error) {
-	dir, last, err := r.walk(at, r.followsLast(len(r.names)))
+	dir, last, err := r.Thread.Walk(at.Dir, at.Name, r.followsLast(len(r.names)))
 	if err != nil {
 		return "", err
 	}
-	if name := r.linkOf(unix.AT_FDCWD, procfs.OwnFD(dir)) + "/" + last; strings.HasPrefix(name, "/proc/") {
+	if name := r.Thread.ReadLink(unix.AT_FDCWD, procfs.OwnFD(dir)) + "/" + last; strings.HasPrefix(name, "/proc/") {
 		return name, nil
 	}
 	bare := strings.TrimRight(last, "/")
-	file, missing := r.openPath(dir, bare, unix.O_NOFOLLOW)
+	file, missing := r.Thread.OpenPath(dir, bare, unix.O_NOFOLLOW)
 	rest := "/" + last
 	if r.op.OnNames() {
 		mount := mountOf(dir)
 		if r.mount = cmp.Or(r.mount, mount); r.mount != mount || missing == nil && mountOf(file) != mount {
-			return "", errKernel // EXDEV, EBUSY
+			return "", intercept.ErrInvalid // EXDEV, EBUSY
 		}
 	} else if missing == nil { // it may be a mount point
 		dir, rest = file, last[len(bare):]
 	}
 	var fs unix.Statfs_t
 	if !r.onlyReads() && unix.Fstatfs(dir, &fs) == nil && fs.Flags&unix.ST_RDONLY != 0 {
-		return "", errKernel
+		return "", intercept.ErrInvalid
 	}
 	name, err := r.pathForInit(dir)
 	fails := r.op == call.Unlink && missing != nil || r.op == call.Make && missing == nil // as in mkdir -p
-	if errors.Is(err, errKernel) && !r.onlyReads() && !fails && r.outlivesContainer(dir) {
-		r.files.NoteInContainer(r.linkOf(unix.AT_FDCWD, procfs.OwnFD(dir)) + rest)
+	if errors.Is(err, intercept.ErrInvalid) && !r.onlyReads() && !fails && r.outlivesContainer(dir) {
+		r.w.files.NoteInContainer(r.Thread.ReadLink(unix.AT_FDCWD, procfs.OwnFD(dir)) + rest)
 	}
 	if name == "/" {
 		rest = strings.TrimPrefix(rest, "/")
@@ -86,29 +71,29 @@ func (r *request) nameForInit(at journal.At) (string, error) {
 
 // pathForInit returns the path of a file that was opened through the mounts of the caller or of init.
 //
-// Expected errors: errKernel if it has none; those of reading /proc; one if the mount tables lead to another file.
+// Expected errors: intercept.ErrInvalid if it has none; those of reading /proc; one if the mount tables lead to another file.
 func (r *request) pathForInit(fd int) (string, error) {
-	name := r.linkOf(unix.AT_FDCWD, procfs.OwnFD(fd))
+	name := r.Thread.ReadLink(unix.AT_FDCWD, procfs.OwnFD(fd))
 	if !path.IsAbs(name) {
-		return "", errKernel
+		return "", intercept.ErrInvalid
 	}
 	if leadsTo(name, fd) {
 		return name, nil
 	}
-	theirs, err := procfs.Mounts(int(r.TID))
+	theirs, err := procfs.Mounts(r.Thread.ID)
 	ours, err2 := procfs.Mounts(procfs.Self)
 	if err := errors.Join(err, err2); err != nil {
 		return "", err
 	}
 	m := procfs.MountTable(theirs).ByID(mountOf(fd))
 	if m == nil {
-		return "", errKernel
+		return "", intercept.ErrInvalid
 	}
 	switch here := procfs.MountTable(ours).Locate(m, name); {
 	case here != "" && leadsTo(here, fd):
 		return here, nil
 	case here == "", strings.HasSuffix(here, " (deleted)"):
-		return "", errKernel
+		return "", intercept.ErrInvalid
 	case r.isSourceOf(procfs.MountTable(ours).Locate(m, m.Point), m): // another process is replacing the file
 		return here, nil
 	}
@@ -117,9 +102,9 @@ func (r *request) pathForInit(fd int) (string, error) {
 
 // isSourceOf reports whether init's path name leads to the root of one of the caller's mounts.
 func (r *request) isSourceOf(name string, m *procfs.Mount) bool {
-	root, err := r.of(int(r.TID), "root")
+	root, err := r.Thread.OpenLink(r.Thread.ID, "root")
 	if err == nil {
-		root, err = r.openPath(root, "."+m.Point, unix.O_NOFOLLOW)
+		root, err = r.Thread.OpenPath(root, "."+m.Point, unix.O_NOFOLLOW)
 	}
 	return err == nil && name != "" && leadsTo(name, root)
 }
@@ -127,7 +112,7 @@ func (r *request) isSourceOf(name string, m *procfs.Mount) bool {
 // outlivesContainer reports whether changes to a file that only the caller's container has are stored on a disk, as
 // in an overlay or an image. Apptainer's --writable-tmpfs is an overlay in memory.
 func (r *request) outlivesContainer(fd int) bool {
-	mounts, _ := procfs.Mounts(int(r.TID)) // it has ended
+	mounts, _ := procfs.Mounts(r.Thread.ID) // it has ended
 	m := procfs.MountTable(mounts).ByID(mountOf(fd))
 	return m != nil && (m.Type == "overlay" && !strings.Contains(m.SuperOptions, "/session/tmpfs/") || strings.HasPrefix(m.Type, "fuse"))
 }
@@ -135,30 +120,21 @@ func (r *request) outlivesContainer(fd int) bool {
 // fileForInit returns a descriptor of the same file that has init's path, by which the journal knows files;
 // none if only the caller's container has the file.
 func (r *request) fileForInit(fd int) int {
-	if !r.contained() {
+	if !r.Thread.Contained() {
 		return fd
 	}
 	name, err := r.pathForInit(fd)
-	if err == nil && name != r.linkOf(unix.AT_FDCWD, procfs.OwnFD(fd)) {
-		if ours, err := r.openPath(unix.AT_FDCWD, name, unix.O_NOFOLLOW); err == nil {
+	if err == nil && name != r.Thread.ReadLink(unix.AT_FDCWD, procfs.OwnFD(fd)) {
+		if ours, err := r.Thread.OpenPath(unix.AT_FDCWD, name, unix.O_NOFOLLOW); err == nil {
 			return ours
 		}
 	}
-	if errors.Is(err, errKernel) {
-		if theirs, _ := procfs.Mounts(int(r.TID)); procfs.MountTable(theirs).ByID(mountOf(fd)) != nil {
+	if errors.Is(err, intercept.ErrInvalid) {
+		if theirs, _ := procfs.Mounts(r.Thread.ID); procfs.MountTable(theirs).ByID(mountOf(fd)) != nil {
 			return none
 		}
 	}
 	return fd
-}
-
-// openPath returns a descriptor (O_PATH) that is closed with the request.
-func (r *request) openPath(dir int, name string, flags int) (int, error) {
-	fd, err := unix.Openat(dir, name, flags|unix.O_PATH|unix.O_CLOEXEC, 0)
-	if err == nil {
-		r.opened = append(r.opened, fd)
-	}
-	return fd, err
 }
 
 // leadsTo reports whether name leads to the file of fd. It does not make a file server flush the file.

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/intercept"
 )
 
 // FuzzPassedDescriptors: the descriptors are found whatever precedes or follows them, if the kernel would.
@@ -21,9 +23,9 @@ func FuzzPassedDescriptors(f *testing.F) {
 			return append(b, data...)
 		}
 		other := append(message(unix.SCM_CREDENTIALS, junk), make([]byte, -len(junk)&7)...)
-		data, _ := binary.Append(nil, binary.NativeEndian, []uint32{firstSeen, 3})
+		data, _ := binary.Append(nil, binary.NativeEndian, []uint32{intercept.FirstWatched, 3})
 		control := slices.Concat(other, message(unix.SCM_RIGHTS, append(data, junk[:len(junk)%4]...)), junk[:len(junk)%16])
-		if got := passedDescriptors(control); !slices.Equal(got, []int{firstSeen, 3}) {
+		if got := passedDescriptors(control); !slices.Equal(got, []int{intercept.FirstWatched, 3}) {
 			t.Errorf("%v in %x", got, control)
 		}
 	})

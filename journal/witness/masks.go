@@ -15,21 +15,17 @@ import (
 // spareMask lets a call that would remove a mask, or change its attributes, succeed without an effect: the
 // script means its own files. It reports whether it has answered.
 func spareMask(r *request) bool {
-	removes := r.NR == arch.SysRmdir || r.NR == unix.SYS_UNLINKAT && r.arg(2) == unix.AT_REMOVEDIR
-	if len(r.Masked) == 0 || r.err != nil || len(r.names) != 1 || !removes && r.op != call.Permissions && r.op != call.Times {
+	removes := r.NR == arch.SysRmdir || r.NR == unix.SYS_UNLINKAT && r.Int(2) == unix.AT_REMOVEDIR
+	if len(r.w.Masked) == 0 || r.err != nil || len(r.names) != 1 || !removes && r.op != call.Permissions && r.op != call.Times {
 		return false
 	}
 	at := r.names[0]
-	if at.Name == "" || !slices.ContainsFunc(r.Masked, func(dir string) bool { return path.Base(dir) == path.Base(at.Name) }) {
+	if at.Name == "" || !slices.ContainsFunc(r.w.Masked, func(dir string) bool { return path.Base(dir) == path.Base(at.Name) }) {
 		return false
 	}
-	fd, err := unix.Openat(r.located(at).Dir, at.Name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-	if err != nil {
+	if fd, err := r.Thread.OpenPath(r.located(at).Dir, at.Name, unix.O_NOFOLLOW); err != nil || !mask.Is(procfs.OwnFD(fd)) {
 		return false
 	}
-	if r.opened = append(r.opened, fd); !mask.Is(procfs.OwnFD(fd)) {
-		return false
-	}
-	r.complete(0, 0)
+	r.Return(0, 0)
 	return true
 }

@@ -79,11 +79,11 @@ func (r *request) noteWatched() {
 		return
 	}
 	at := r.names[0]
-	for _, f := range r.watched.named(at.Name) {
+	for _, f := range r.w.watched.named(at.Name) {
 		flags, _ := r.openFlags() // 0 if they are not known, which counts as reading
 		output := flags&(unix.O_WRONLY|unix.O_TRUNC|unix.O_APPEND|unread) != 0 || flags&unix.O_CREAT != 0 && f.state.ino == 0
 		if !output && f.state.dir != 0 && stateOfName(r.located(at).Dir, at.Name) == f.state {
-			r.watched.add(f.path)
+			r.w.watched.add(f.path)
 		}
 	}
 }

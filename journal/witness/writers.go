@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/intercept"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/journal"
@@ -24,7 +25,7 @@ func Writers(procDir string, list []Writer) []journal.Writer {
 	out := make([]journal.Writer, len(list))
 	for i, w := range list {
 		file := w.File(procDir)
-		out[i] = journal.Writer{File: file, Append: w.Append, Update: w.Update, Leased: w.Leased, Announced: isSeen(w.Lowest) && isSeen(w.Highest)}
+		out[i] = journal.Writer{File: file, Append: w.Append, Update: w.Update, Leased: w.Leased, Announced: intercept.AlwaysWatched(w.Lowest) && intercept.AlwaysWatched(w.Highest)}
 		out[i].Map, out[i].Imaged, out[i].Copy = w.Map, w.Imaged, w.Update
 		out[i].Mapped = func() bool {
 			var st unix.Stat_t
@@ -96,7 +97,7 @@ func sharedFiles(procDir string) (map[inode]bool, error) {
 // Unseen lists the descriptors through which processes can change files in place unannounced, for
 // journal.Journal.Suspect. Their /proc is at procDir. What cannot be looked at is left out.
 func Unseen(procDir string) []journal.Writer {
-	return writing(procDir, func(fd int) bool { return !isSeen(fd) })
+	return writing(procDir, func(fd int) bool { return !intercept.AlwaysWatched(fd) })
 }
 
 // writing lists the descriptors that are open for writing, among some numbers.

@@ -11,23 +11,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/intercept"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal"
 )
 
-// A filter knows a descriptor by its number alone, and must not hold up messages. So files that may be changed
-// in place get numbers that sockets seldom have, and calls on these are announced. They are below FD_SETSIZE
-// and the usual RLIMIT_NOFILE, and are not numbers that programs tend to choose.
-const (
-	firstSeen = 920
-	lastSeen  = 983
-)
-
-func isSeen(fd int) bool { return firstSeen <= fd && fd <= lastSeen }
-
-// onSeen is a call that is announced when it has such a descriptor.
+// onSeen is a call that is announced when it has a watched descriptor.
 type onSeen struct {
 	arg int // the descriptor
 	// part says which bytes the call may change. Nil, or errAll: any, and maybe later on.
@@ -75,13 +66,13 @@ func (r *request) noteSeen() bool {
 		r.noteSent()
 		return true
 	}
-	c, ok := r.seen[r.NR]
-	if !ok || !r.calls.watches(r.arg(c.arg)) || r.NR == unix.SYS_FCNTL && r.arg(1) == unix.F_SETFL {
+	c, ok := r.w.seen[r.NR]
+	if !ok || !r.Watches(r.Int(c.arg)) || r.NR == unix.SYS_FCNTL && r.Int(1) == unix.F_SETFL {
 		return false
 	}
-	number := r.arg(c.arg)
+	number := r.Int(c.arg)
 	if c.part == nil {
-		r.noteAll(int(r.TID), number)
+		r.noteAll(r.Thread.ID, number)
 		return true
 	}
 	part := once(func() (int64, int64, error) { return c.part(r) })
@@ -91,9 +82,9 @@ func (r *request) noteSeen() bool {
 	switch at, n, err := part(); {
 	case errors.Is(err, errHarmless):
 	case err != nil:
-		r.noteAll(int(r.TID), number)
+		r.noteAll(r.Thread.ID, number)
 	default:
-		r.onOpen(int(r.TID), number, func(fd int) error { return r.files.NoteWrite(fd, at, n) })
+		r.onOpen(r.Thread.ID, number, func(fd int) error { return r.w.files.NoteWrite(fd, at, n) })
 	}
 	return true
 }
@@ -114,8 +105,8 @@ func once(part func() (at, n int64, err error)) func() (at, n int64, err error) 
 
 // isNoted reports whether the journal has all that a call may change through a descriptor.
 func (r *request) isNoted(number int, part func() (at, n int64, err error)) (noted bool) {
-	err := r.inTable(func(dir int) (err error) {
-		noted, err = r.files.IsNoted(journal.At{Dir: dir, Name: strconv.Itoa(number)}, part)
+	err := r.Thread.InTable(func(dir int) (err error) {
+		noted, err = r.w.files.IsNoted(journal.At{Dir: dir, Name: strconv.Itoa(number)}, part)
 		return err
 	})
 	return noted && err == nil
@@ -123,15 +114,15 @@ func (r *request) isNoted(number int, part func() (at, n int64, err error)) (not
 
 // noteAll saves the whole file behind a descriptor of a process, if the descriptor is writable.
 func (r *request) noteAll(pid, number int) {
-	if info, err := r.info(pid, number); err != nil || info.Flags&unix.O_ACCMODE != unix.O_RDONLY {
-		r.onOpen(pid, number, r.files.NoteUnannounced)
+	if info, err := r.Thread.FDInfo(pid, number); err != nil || info.Flags&unix.O_ACCMODE != unix.O_RDONLY {
+		r.onOpen(pid, number, r.w.files.NoteUnannounced)
 	}
 }
 
 // onOpen calls note for the file behind a descriptor of a process.
 func (r *request) onOpen(pid, number int, note func(fd int) error) {
-	fd, err := r.of(pid, "fd/"+strconv.Itoa(number))
-	if errors.Is(err, errKernel) {
+	fd, err := r.Thread.OpenLink(pid, "fd/"+strconv.Itoa(number))
+	if errors.Is(err, intercept.ErrInvalid) {
 		return // there is none
 	}
 	if err == nil {
@@ -140,7 +131,7 @@ func (r *request) onOpen(pid, number int, note func(fd int) error) {
 		}
 	}
 	if err != nil && !errors.Is(err, journal.ErrOutside) {
-		r.say(fmt.Errorf("%s may not go back: %w", r.linkOf(unix.AT_FDCWD, procfs.FDPath(pid, number)), err))
+		r.Report(fmt.Errorf("%s may not go back: %w", r.Thread.ReadLink(unix.AT_FDCWD, procfs.FDPath(pid, number)), err))
 	}
 }
 
@@ -152,8 +143,8 @@ func (r *request) written() (at, n int64, err error) {
 		if length = 0; uint32(r.Args[2]) > 1024 { //nolint:gosec // as the kernel takes it; UIO_MAXIOV
 			return 0, 0, errHarmless
 		}
-		parts := make([]uint64, 2*r.arg(2)) // struct iovec
-		if err := r.words(1, parts); err != nil {
+		parts := make([]uint64, 2*r.Int(2)) // struct iovec
+		if err := r.ReadWords(1, parts); err != nil {
 			return 0, 0, err
 		}
 		for i := 1; i < len(parts); i += 2 {
@@ -170,6 +161,7 @@ func (r *request) written() (at, n int64, err error) {
 // moving tracks each thread's last write at the position of a descriptor. The end of a write is not
 // reported, and until then it may push another thread's write further.
 type moving struct {
+	sys  *kernel.Sys
 	mu   sync.Mutex
 	last map[int]move // by thread
 }
@@ -182,10 +174,10 @@ type move struct {
 
 // atPosition returns where n bytes may land that are written at the position of the descriptor in argument 0.
 func (r *request) atPosition(n int64) (at, most int64, err error) {
-	tid, fd, m := int(r.TID), r.arg(0), &r.moving
+	tid, fd, m := r.Thread.ID, r.Int(0), &r.w.moving
 	m.mu.Lock() // no next write may replace one that the position does not show yet
 	defer m.mu.Unlock()
-	info, err := r.info(tid, fd)
+	info, err := r.Thread.FDInfo(tid, fd)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -198,7 +190,7 @@ func (r *request) atPosition(n int64) (at, most int64, err error) {
 			continue
 		}
 		// A thread that has ended, or closed the file, may have written since the position was read.
-		if order, err := r.sys.Kcmp(tid, other, kernel.KcmpFile, uintptr(fd), uintptr(was.fd)); err != nil || order == 0 {
+		if order, err := m.sys.Kcmp(tid, other, kernel.KcmpFile, uintptr(fd), uintptr(was.fd)); err != nil || order == 0 {
 			if most += was.n; errors.Is(err, unix.ESRCH) || errors.Is(err, unix.EBADF) {
 				delete(m.last, other)
 			}
@@ -209,7 +201,7 @@ func (r *request) atPosition(n int64) (at, most int64, err error) {
 
 // allocated is onSeen.part for fallocate(2).
 func (r *request) allocated() (at, n int64, err error) {
-	switch r.arg(1) &^ unix.FALLOC_FL_KEEP_SIZE {
+	switch r.Int(1) &^ unix.FALLOC_FL_KEEP_SIZE {
 	case 0: // only the length changes
 		return 0, 0, nil
 	case unix.FALLOC_FL_PUNCH_HOLE, unix.FALLOC_FL_ZERO_RANGE:
@@ -234,10 +226,10 @@ func (r *request) controlled() (at, n int64, err error) {
 // duplicated is onSeen.part for dup(2) and its relatives. A shell calls one for each >>, which must not cost a copy of
 // the file. Clearing O_APPEND is announced under any number.
 func (r *request) duplicated() (at, n int64, err error) {
-	if (r.NR == arch.SysDup2 || r.NR == unix.SYS_DUP3) && r.calls.watches(r.arg(1)) {
+	if (r.NR == arch.SysDup2 || r.NR == unix.SYS_DUP3) && r.Watches(r.Int(1)) {
 		return 0, 0, errHarmless
 	}
-	if info, err := r.info(int(r.TID), r.arg(0)); err == nil && info.Flags&unix.O_APPEND != 0 {
+	if info, err := r.Thread.FDInfo(r.Thread.ID, r.Int(0)); err == nil && info.Flags&unix.O_APPEND != 0 {
 		return 0, 0, errHarmless
 	}
 	return 0, 0, errAll
@@ -249,14 +241,14 @@ func (r *request) noteSubmitted() {
 	var err error
 	for at, left := r.Args[2], uint64(max(r.long(1), 0)); left > 0 && err == nil; {
 		list := make([]uint64, min(left, max(1, (page-at%page)/8))) // up to the end of a page: the next one may not be there
-		at, left, err = at+8*uint64(len(list)), left-uint64(len(list)), r.read(at, kernel.Bytes(list))
+		at, left, err = at+8*uint64(len(list)), left-uint64(len(list)), r.Read(at, kernel.Bytes(list))
 		list = slices.Compact(list) // a checkpoint submits one request thousands of times
 		for i := 0; i < len(list) && err == nil; i++ {
 			err = r.noteIOCB(list[i])
 		}
 	}
 	if err != nil && !errors.Is(err, unix.EFAULT) { // else the kernel stops here, too
-		r.say(fmt.Errorf("what process %d writes by io_submit may not go back: %w", r.TID, err))
+		r.Report(fmt.Errorf("what process %d writes by io_submit may not go back: %w", r.TID, err))
 	}
 }
 
@@ -264,12 +256,12 @@ func (r *request) noteSubmitted() {
 func (r *request) noteIOCB(at uint64) error {
 	const read, readv = 0, 7 // IOCB_CMD_PREAD, IOCB_CMD_PREADV; linux/aio_abi.h
 	var iocb [24]byte
-	if err := r.read(at, iocb[:]); err != nil {
+	if err := r.Read(at, iocb[:]); err != nil {
 		return err
 	}
 	op, fd := binary.NativeEndian.Uint16(iocb[16:]), int(binary.NativeEndian.Uint32(iocb[20:]))
-	if r.calls.watches(fd) && op != read && op != readv {
-		r.noteAll(int(r.TID), fd)
+	if r.Watches(fd) && op != read && op != readv {
+		r.noteAll(r.Thread.ID, fd)
 	}
 	return nil
 }
@@ -278,20 +270,20 @@ func (r *request) noteIOCB(at uint64) error {
 func (r *request) noteSent() {
 	const most = 1 << 17 // the kernel takes no more, as a rule (optmem_max)
 	var header [6]uint64 // struct msghdr, up to the length of its control messages
-	err := r.words(1, header[:])
+	err := r.ReadWords(1, header[:])
 	control := make([]byte, min(header[5], most))
 	if err == nil && len(control) > 0 {
-		err = r.read(header[4], control)
+		err = r.Read(header[4], control)
 	}
 	if err != nil {
-		if !errors.Is(err, unix.EFAULT) && r.waits() { // else the call fails, or is over
-			r.say(fmt.Errorf("what is written through descriptors that process %d passes on may not go back: %w", r.TID, err))
+		if !errors.Is(err, unix.EFAULT) && r.Waits() { // else the call fails, or is over
+			r.Report(fmt.Errorf("what is written through descriptors that process %d passes on may not go back: %w", r.TID, err))
 		}
 		return
 	}
 	for _, fd := range passedDescriptors(control) {
-		if r.calls.watches(fd) {
-			r.noteAll(int(r.TID), fd)
+		if r.Watches(fd) {
+			r.noteAll(r.Thread.ID, fd)
 		}
 	}
 }
@@ -316,29 +308,7 @@ func passedDescriptors(control []byte) (fds []int) {
 
 // noteTaken notes the file of pidfd_getfd(2).
 func (r *request) noteTaken() {
-	if info, err := r.info(int(r.TID), r.arg(0)); err == nil && info.PID > 0 && r.refilter.now.Load().union.watch(r.arg(1)) {
-		r.noteAll(info.PID, r.arg(1))
+	if info, err := r.Thread.FDInfo(r.Thread.ID, r.Int(0)); err == nil && info.PID > 0 && r.w.layer.MayWatch(r.Int(1)) {
+		r.noteAll(info.PID, r.Int(1))
 	}
-}
-
-// giveSeen gives the caller a descriptor whose writes are announced. It returns none when
-// there is no such number, or the caller may count on the lowest.
-func (r *request) giveSeen(fd int, cloexec bool) int {
-	if r.crowded() { // another thread may get our number
-		return none
-	}
-	r.giving.Lock()
-	defer r.giving.Unlock()
-	n := r.freeSeen()
-	if n == none || r.calls.seccomp.GiveAs(r.ID, fd, n, cloexec) != nil { // above its limit
-		return none
-	}
-	return n
-}
-
-// crowded reports whether the caller has so many descriptors that the lowest free number may soon
-// be one whose writes are announced.
-func (r *request) crowded() bool {
-	n, err := r.descriptors()
-	return err != nil || n >= firstSeen-32
 }

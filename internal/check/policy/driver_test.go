@@ -44,3 +44,13 @@ func TestOneDriver(t *testing.T) {
 		}
 	}
 }
+
+// TestHandlersKnowNoBackend covers what the import directions cannot: package kernel has parts of both backends.
+func TestHandlersKnowNoBackend(t *testing.T) {
+	for _, f := range source(t) {
+		if !f.test && underAny(f.pkg, []string{"internal/view", "journal"}) &&
+			names(f.ast, `^(InterceptsByPtrace|CanListen|WaitKillable|Announcer?|Ptrace\w+|SECCOMP_\w+)$`) {
+			t.Errorf("%s depends on how calls are intercepted: use intercept.Call", f.path)
+		}
+	}
+}

@@ -1,4 +1,4 @@
-package witness
+package intercept
 
 import (
 	"errors"
@@ -35,7 +35,7 @@ func (p peeks) use(e entry, flags int, look func(fd int) error) error {
 		return err
 	}
 	for other := range p {
-		if other.tid == e.tid && other.name == "" { // a call.Name may have it
+		if other.tid == e.tid && other.name == "" { // ProcDir may have returned it
 			continue
 		}
 		if len(p) < mostPeeks {
@@ -68,18 +68,19 @@ func (w *worker) peek(tid int, name string) (text []byte, err error) {
 	return text, err
 }
 
-// inTable calls look with the directory of the caller's descriptors, maybe several times. Nothing is found in
+// InTable calls look with the directory of the caller's descriptors, maybe several times. Nothing is found in
 // that of an ended thread, so look must fail unless it finds something.
-func (r *request) inTable(look func(dir int) error) error {
-	return r.rights.asInit(func() error { return r.peeks.use(entry{int(r.TID), "fd"}, unix.O_PATH, look) })
+func (t *Thread) InTable(look func(dir int) error) error {
+	return t.AsInit(func() error { return t.worker.peeks.use(entry{t.ID, "fd"}, unix.O_PATH, look) })
 }
 
-func (r *request) info(pid, fd int) (info *procfs.FDInfo, err error) {
-	err = r.rights.asInit(func() error {
-		text, err := r.peek(pid, "fdinfo/"+strconv.Itoa(fd))
+// FDInfo describes a descriptor of any process.
+func (t *Thread) FDInfo(pid, fd int) (info *procfs.FDInfo, err error) {
+	err = t.AsInit(func() error {
+		text, err := t.worker.peek(pid, "fdinfo/"+strconv.Itoa(fd))
 		switch {
 		case err != nil:
-		case len(text) > len(r.buf)/8: // long ones, as with many locks, come in parts
+		case len(text) > len(t.worker.buf)/8: // long ones, as with many locks, come in parts
 			info, err = procfs.ReadFDInfo(pid, fd)
 		default:
 			info, err = procfs.ParseFDInfo(text)
@@ -90,25 +91,25 @@ func (r *request) info(pid, fd int) (info *procfs.FDInfo, err error) {
 }
 
 // descriptors counts the caller's descriptors.
-func (r *request) descriptors() (n int64, err error) {
-	err = r.inTable(func(dir int) error {
+func (t *Thread) descriptors() (n int64, err error) {
+	err = t.InTable(func(dir int) error {
 		var table unix.Stat_t
 		err := unix.Fstat(dir, &table)
 		if n = table.Size; err != nil || n > 0 {
 			return err
 		}
-		all, err := procfs.FDs(int(r.TID)) // before Linux 6.2 the size does not tell
+		all, err := procfs.FDs(t.ID) // before Linux 6.2 the size does not tell
 		n = int64(len(all))
 		return err
 	})
 	return n, err
 }
 
-// freeSeen returns the lowest free number whose writes are announced. It returns none if there is no such number,
+// FreeWatched returns the lowest free number whose writes are announced. It returns none if there is no such number,
 // or a standard stream is closed: programs reopen those by taking the lowest number.
-func (r *request) freeSeen() int {
+func (t *Thread) FreeWatched() int {
 	number := none
-	_ = r.inTable(func(dir int) error { // else there is none
+	_ = t.InTable(func(dir int) error { // else there is none
 		taken := func(n int) error {
 			var st unix.Stat_t
 			return unix.Fstatat(dir, strconv.Itoa(n), &st, unix.AT_SYMLINK_NOFOLLOW)
@@ -116,7 +117,7 @@ func (r *request) freeSeen() int {
 		if err := errors.Join(taken(0), taken(1), taken(2)); err != nil {
 			return err
 		}
-		for n := firstSeen; n <= lastSeen && number == none; n++ {
+		for n := FirstWatched; n <= LastWatched && number == none; n++ {
 			if errors.Is(taken(n), unix.ENOENT) {
 				number = n
 			}
@@ -124,4 +125,26 @@ func (r *request) freeSeen() int {
 		return nil
 	})
 	return number
+}
+
+// HasRoom reports whether the process may have another descriptor.
+func (t *Thread) HasRoom() bool {
+	var limit unix.Rlimit
+	n, err := t.descriptors()
+	return err == nil && unix.Prlimit(t.ID, unix.RLIMIT_NOFILE, nil, &limit) == nil && uint64(n) < limit.Cur //nolint:gosec // a count
+}
+
+// Crowded reports whether the caller has so many descriptors that the lowest free number may soon
+// be one whose writes are announced.
+func (t *Thread) Crowded() bool {
+	n, err := t.descriptors()
+	return err != nil || n >= FirstWatched-32
+}
+
+// ProcDir returns a descriptor (O_PATH) of /proc/TID, or -1. It stays the worker's. It may be of an earlier thread with that
+// id, and then nothing is found in it.
+func (t *Thread) ProcDir() int {
+	fd := none
+	_ = t.worker.peeks.use(entry{t.ID, ""}, unix.O_PATH, func(dir int) error { fd = dir; return nil }) // else there is none
+	return fd
 }

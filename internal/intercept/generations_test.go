@@ -1,4 +1,4 @@
-package witness
+package intercept
 
 import (
 	"slices"
@@ -6,6 +6,14 @@ import (
 
 	"golang.org/x/sys/unix"
 )
+
+// fileRules are about as long as those of the journal.
+func fileRules() ruleSet {
+	watch := func(first, last int) []Rule {
+		return slices.Repeat([]Rule{On(unix.SYS_WRITE, AtLeast(0, uint32(first)), AtMost(0, uint32(last)))}, 16)
+	}
+	return ruleSet{append(watch(FirstWatched, LastWatched), slices.Repeat([]Rule{On(unix.SYS_UNLINKAT)}, 56)...), watch}
+}
 
 func TestFillGaps(t *testing.T) {
 	n := numbers{}
@@ -33,7 +41,7 @@ func TestFiltersNeverRunOut(t *testing.T) {
 		"far from each": {func(step int) int { return 3 + step*step }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			now, base := &filters{}, fileRules(true)
+			now, base := &filters{}, fileRules()
 			for step := range 1000 {
 				fd, inherited, young := c.number(step), now.of[process{pid: step % shells}], process{pid: shells + step}
 				if inherited.watch(fd) {
@@ -61,7 +69,7 @@ func TestFiltersNeverRunOut(t *testing.T) {
 }
 
 func TestLastFilterFits(t *testing.T) {
-	base, needs := fileRules(false), map[process]numbers{{}: {{5, 5}}}
+	base, needs := fileRules(), map[process]numbers{{}: {{5, 5}}}
 	length := len(filter(allNumbers().rules(base), 0))
 	for room, want := range map[int]numbers{2 * length: {{5, 5}}, 2*length - 1: allNumbers(), length: allNumbers(), length - 1: nil} {
 		var got numbers

@@ -1,4 +1,6 @@
-package witness
+// Package ids answers the calls that name or return users and groups which a job's user namespace does not map. Such calls
+// are made outside the namespace, by package unmapped.
+package ids
 
 import (
 	"cmp"
@@ -6,25 +8,34 @@ import (
 	"errors"
 	"maps"
 	"os"
-	"path"
 	"slices"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/intercept"
 	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/unmapped"
-	"github.com/lampause/lampause/journal"
-	"github.com/lampause/lampause/journal/internal/call"
+	"github.com/lampause/lampause/internal/view/stat"
 )
 
-// idCall is a call that may name or return users and groups which the namespace does not map. Those are made
-// outside of it (package unmapped), with or without a journal.
+// Handler answers these calls.
+type Handler struct {
+	// Groups are the user's supplementary groups, as outside.
+	Groups []int
+	// Record precedes a change to the permissions of the file behind our descriptor fd, and done follows the change.
+	Record func(c *intercept.Call, fd int) (done func())
+
+	losses sync.Map // thread id -> loss
+}
+
+// idCall is a call that is being answered.
 type idCall struct {
-	*request
+	*intercept.Call
+	*Handler
 	idLayout
-	isStat bool
 }
 
 // idLayout says where a call has its arguments.
@@ -68,79 +79,52 @@ var idCalls = map[int32]idLayout{
 	unix.SYS_SETRESGID:  {do: func(c idCall) (int, error) { return c.become(3, os.Getegid()) }},
 }
 
-// statCalls are announced by ownerRules. Their first argument after the file is taken to be the result.
-var statCalls = map[int32]idLayout{
-	arch.SysStat:        {idCall.stat, byName, 1, 0},
-	arch.SysLstat:       {idCall.stat, byName, 1, 0},
-	unix.SYS_FSTAT:      {idCall.stat, byDescriptor, 1, 0},
-	unix.SYS_NEWFSTATAT: {idCall.stat, byDirectory, 2, 3},
-	unix.SYS_STATX:      {idCall.statx, byDirectory, 4, 2},
-}
-
-// idRules announce the calls of idCalls, except where they only ask for a size.
-func idRules() (all []rule) {
-	sizes := map[int32]int{unix.SYS_GETXATTR: 3, unix.SYS_LGETXATTR: 3, unix.SYS_FGETXATTR: 3}
+// Rules announce the calls of idCalls, except where they only ask for a size.
+func (*Handler) Rules() (all []intercept.Rule) {
 	for _, nr := range slices.Sorted(maps.Keys(idCalls)) {
-		r := rule{nr: uint32(nr)}
-		if arg, ok := sizes[nr]; ok {
-			r.tests = []test{{arg, unix.BPF_JEQ, 0, false}}
+		if nr == unix.SYS_GETXATTR || nr == unix.SYS_LGETXATTR || nr == unix.SYS_FGETXATTR {
+			all = append(all, intercept.On(nr, intercept.IsNot(3, 0)))
+		} else {
+			all = append(all, intercept.On(nr))
 		}
-		all = append(all, r)
 	}
 	return all
 }
 
-// answerIDs answers a call that needs the help of package unmapped. It returns false if the call is left to the journal.
-func answerIDs(r *request) bool {
-	layout, isStat := statCalls[r.NR]
-	if !isStat {
-		layout = idCalls[r.NR]
-	}
-	if layout.do == nil || !r.unmapped {
+// Handle takes the calls that need the help of package unmapped.
+func (h *Handler) Handle(c *intercept.Call) bool {
+	layout, ok := idCalls[c.NR]
+	if !ok {
 		return false
 	}
-	result, err := layout.do(idCall{r, layout, isStat})
-	var errno unix.Errno
-	switch _, changes := calls[r.NR]; {
-	case errors.Is(err, errRepeated):
-	case err == nil, errors.As(err, &errno):
-		r.complete(result, errno)
-	case changes:
-		r.err = nil // the journal reads the arguments again
-		return false
-	default:
-		r.goOn()
+	if !c.EnsureProgress() {
+		return true
 	}
-	return true
+	result, err := layout.do(idCall{c, h, layout})
+	if errno, ok := errors.AsType[unix.Errno](err); ok || err == nil {
+		c.Return(result, errno)
+		return true
+	}
+	return errors.Is(err, errRepeated)
 }
+
+// errHarmless says that the call needs no help.
+var errHarmless = errors.New("left to the kernel")
 
 // errRepeated says that the caller has left its call, and will repeat it if it lives.
 var errRepeated = errors.New("interrupted")
 
-// hasOurIDs reports whether the caller numbers users as we do. A container may not, and is then left alone.
-func hasOurIDs(r *request) bool {
-	users, err := procfs.UIDMap(int(r.TID))
-	return err == nil && len(users) == 1 && users[0].Inside == os.Geteuid()
-}
-
-// hasSecond reports whether groups has another than the primary one.
-func hasSecond(groups []int) bool {
-	return slices.ContainsFunc(groups, func(g int) bool { return g != os.Getegid() })
+// HasSecondGroup reports whether the user has another group than the primary one.
+func (h *Handler) HasSecondGroup() bool {
+	return slices.ContainsFunc(h.Groups, func(g int) bool { return g != os.Getegid() })
 }
 
 // commit precedes the first effect of a call.
 func (c idCall) commit() error {
-	if !c.isStat && !hasOurIDs(c.request) { // for stat, placeLibrary has asked
+	if !c.Thread.HasOurIDs() {
 		return errHarmless
 	}
-	if !c.getsAnswer() {
-		var err error
-		if c.hold, err = c.tracer.Hold(int(c.TID), uint64(c.NR), c.Args); errors.Is(err, unix.EINTR) {
-			c.repeats.starved.Store(c.TID, true)
-			return errRepeated
-		}
-	}
-	if !c.waits() {
+	if !c.Commit() {
 		return errRepeated
 	}
 	return nil
@@ -150,93 +134,72 @@ func (c idCall) commit() error {
 //
 // Expected errors: errHarmless if the kernel will refuse the call.
 func (c idCall) target() (fd int, err error) {
-	flags, name := 0, ""
-	if c.flags != 0 {
-		flags = c.arg(c.flags)
+	dir, name, flags := c.Int(0), "", 0
+	switch {
+	case c.flags != 0:
+		flags = c.Int(c.flags)
+	case c.NR == arch.SysLchown, c.NR == unix.SYS_LGETXATTR, c.NR == unix.SYS_LSETXATTR:
+		flags = unix.AT_SYMLINK_NOFOLLOW
 	}
-	if c.isStat {
-		flags &^= unix.AT_NO_AUTOMOUNT | unix.AT_STATX_FORCE_SYNC | unix.AT_STATX_DONT_SYNC
-	}
-	isXattrAt := c.flags == 2 && !c.isStat // which takes a null pointer for an empty name
+	isXattrAt := c.flags == 2 // which takes a null pointer for an empty name
 	if arg := c.by - byName; arg >= 0 && (c.Args[arg] != 0 || !isXattrAt) {
-		name = c.text(arg)
+		name, err = c.ReadPath(arg)
 	}
 	switch {
-	case flags&^(unix.AT_SYMLINK_NOFOLLOW|unix.AT_EMPTY_PATH) != 0, name == "" && c.by != byDescriptor && flags&unix.AT_EMPTY_PATH == 0:
-		c.fail(errKernel)
-	case c.by == byName, c.by == byDirectory && (c.arg(0) == unix.AT_FDCWD || path.IsAbs(name)):
-		fd = c.behind("cwd")
-	default:
-		fd = c.file(0)
-		if c.by == byDescriptor && !c.isStat || isXattrAt && name == "" {
-			if info, err := c.info(int(c.TID), c.arg(0)); err != nil || info.Flags&unix.O_PATH != 0 {
-				c.fail(errKernel)
-			}
+	case err != nil, flags&^(unix.AT_SYMLINK_NOFOLLOW|unix.AT_EMPTY_PATH) != 0, name == "" && c.by != byDescriptor && flags&unix.AT_EMPTY_PATH == 0:
+		return -1, errHarmless
+	case c.by == byName:
+		dir = unix.AT_FDCWD
+	case c.by == byDescriptor, isXattrAt && name == "" && dir != unix.AT_FDCWD:
+		if info, err := c.Thread.FDInfo(c.Thread.ID, dir); err != nil || info.Flags&unix.O_PATH != 0 {
+			return -1, errHarmless
 		}
 	}
-	if c.err == nil && name != "" {
-		var last string
-		if fd, last, err = c.walk(journal.At{Dir: fd, Name: name}, c.followsLast(0)); err == nil && c.followsLast(0) {
-			fd, err = c.openPath(fd, last, 0)
-		} else if err == nil {
-			fd, err = c.openPath(fd, last, unix.O_NOFOLLOW)
-		}
-	}
-	if c.err != nil || err != nil {
-		return none, errHarmless
+	if fd, err = c.Thread.Lookup(dir, name, flags&unix.AT_SYMLINK_NOFOLLOW == 0); err != nil {
+		return -1, errHarmless
 	}
 	return fd, nil
 }
 
-// change notes a file, and has do change its permissions.
+// change records a file, and has do change its permissions.
 func (c idCall) change(fd int, do func(path string) error) error {
-	if ours := c.fileForInit(fd); c.files != nil && ours != none {
-		res := (&caller{request: c.request}).prepare(call.Intent{Op: call.Permissions, Name: call.Name{Dir: ours}})
-		defer res.Finish()
-	}
+	defer c.Record(c.Call, fd)()
 	return do(procfs.OwnFD(fd))
 }
 
 func (c idCall) getgroups() (int, error) {
-	groups := slices.Clip(c.groups)
+	groups := slices.Clip(c.Groups)
 	shown, _ := unix.Getgroups() // none, then
-	if slices.Equal(groups, shown) || c.arg(0) < 0 {
+	if slices.Equal(groups, shown) || c.Int(0) < 0 {
 		return 0, errHarmless
 	}
 	if err := c.commit(); err != nil {
 		return 0, err
 	}
-	if !c.seesOwners() && hasSecond(groups) && unmapped.ComparesGroups(int(c.TID)) && !slices.Contains(groups, unmapped.Overflow) {
+	if !stat.SeesOwners(c.Call) && c.HasSecondGroup() && unmapped.ComparesGroups(c.Thread.ID) && !slices.Contains(groups, unmapped.Overflow) {
 		groups = append(groups, unmapped.Overflow)
 	}
 	var list []byte
 	for _, gid := range groups {
 		list = binary.NativeEndian.AppendUint32(list, uint32(gid))
 	}
-	switch room := c.arg(0); {
+	switch room := c.Int(0); {
 	case room == 0:
 		return len(groups), nil
 	case room < len(groups):
 		return 0, unix.EINVAL
 	}
-	return len(groups), c.write(c.Args[1], list)
+	return len(groups), c.Write(c.Args[1], list)
 }
 
 // become refuses a call whose first n arguments have another id than ours, with the errno that it has outside.
 func (c idCall) become(n, ours int) (int, error) {
 	for arg := range n {
-		if c.arg(arg) != -1 && c.arg(arg) != ours {
+		if c.Int(arg) != -1 && c.Int(arg) != ours {
 			return 0, cmp.Or(c.commit(), error(unix.EPERM))
 		}
 	}
 	return 0, errHarmless
-}
-
-func (c idCall) write(at uint64, data []byte) error {
-	if c.rights.asInit(func() error { return c.sys.WriteMem(int(c.TID), at, data) }) != nil {
-		return unix.EFAULT
-	}
-	return nil
 }
 
 // xattrArgs are the arguments of a call on an access control list.
@@ -248,16 +211,17 @@ type xattrArgs struct {
 
 // acl returns false for other extended attributes.
 func (c idCall) acl() (x xattrArgs, ok bool) {
-	x = xattrArgs{name: c.text(c.first), value: c.Args[c.first+1], size: c.Args[c.first+2]}
+	name, _ := c.ReadPath(c.first) // an empty one is no such list
+	x = xattrArgs{name: name, value: c.Args[c.first+1], size: c.Args[c.first+2]}
 	switch {
 	case c.by == byDirectory:
 		var args [2]uint64 // struct xattr_args
-		if x.size != 16 || c.words(c.first+1, args[:]) != nil {
+		if x.size != 16 || c.ReadWords(c.first+1, args[:]) != nil {
 			return x, false
 		}
 		x.value, x.size, x.flags = args[0], uint64(uint32(args[1])), int(args[1]>>32)
 	case c.NR == unix.SYS_SETXATTR, c.NR == unix.SYS_LSETXATTR, c.NR == unix.SYS_FSETXATTR:
-		x.flags = c.arg(4)
+		x.flags = c.Int(4)
 	}
 	return x, unmapped.IsACL(x.name)
 }
@@ -281,7 +245,7 @@ func (c idCall) getACL() (int, error) {
 	if uint64(len(value)) > x.size {
 		return 0, unix.ERANGE
 	}
-	return len(value), c.write(x.value, value)
+	return len(value), c.Write(x.value, value)
 }
 
 func (c idCall) setACL() (int, error) {
@@ -290,7 +254,7 @@ func (c idCall) setACL() (int, error) {
 		return 0, errHarmless
 	}
 	value := make([]byte, x.size)
-	if c.read(x.value, value) != nil {
+	if c.Read(x.value, value) != nil {
 		return 0, errHarmless
 	}
 	if x.name == unmapped.AccessACL {
@@ -316,7 +280,7 @@ func (c idCall) setACL() (int, error) {
 }
 
 func (c idCall) chown() (int, error) {
-	uid, gid := c.arg(c.first), c.arg(c.first+1)
+	uid, gid := c.Int(c.first), c.Int(c.first+1)
 	ours := uid == -1 || uid == os.Geteuid()
 	if ours && (gid == -1 || gid == os.Getegid()) {
 		return 0, errHarmless
@@ -332,9 +296,9 @@ func (c idCall) chown() (int, error) {
 	if !ours && uid == unmapped.Overflow {
 		return 0, unix.EPERM // as for any other user
 	}
-	if gid == unmapped.Overflow && gid != os.Getegid() && !c.seesOwners() { // it stands for any other group
+	if gid == unmapped.Overflow && gid != os.Getegid() && !stat.SeesOwners(c.Call) { // it stands for any other group
 		if st.Gid != unmapped.Overflow {
-			if hasSecond(c.groups) {
+			if c.HasSecondGroup() {
 				c.losses.Store(c.TID, loss{file: inodeOf(fd)})
 			}
 			return 0, unix.EPERM
@@ -350,7 +314,7 @@ func (c idCall) chown() (int, error) {
 	if !isPrivate(fd, err) {
 		return 0, err
 	}
-	if !ours || !slices.Contains(c.groups, gid) {
+	if !ours || !slices.Contains(c.Groups, gid) {
 		return 0, unix.EPERM
 	}
 	if st.Mode&unix.S_IFMT == unix.S_IFLNK {
@@ -372,6 +336,8 @@ type loss struct {
 	file    inode
 	private bool // nobody else reaches the file, so a narrower mode will do
 }
+
+type inode struct{ dev, number uint64 }
 
 func inodeOf(fd int) inode {
 	var st unix.Stat_t

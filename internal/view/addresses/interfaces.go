@@ -1,4 +1,4 @@
-package witness
+package addresses
 
 import (
 	"encoding/binary"
@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/intercept"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/netcall"
@@ -17,22 +18,22 @@ import (
 // own, wherever it runs, and no other than that and the loopback's. They ask by ioctl(2), or through rtnetlink(7). A
 // filter cannot tell what kind a socket is, so routing sockets get numbers of their own.
 const (
-	firstRouting = firstSeen - 4
-	lastRouting  = firstSeen - 1
+	firstRouting = intercept.FirstWatched - 4
+	lastRouting  = intercept.FirstWatched - 1
 )
 
 // decodeInterfaces is decode for these calls.
-func (c *socketCall) decodeInterfaces(r *request) func() {
+func (c *socketCall) decodeInterfaces() func() {
 	switch {
-	case r.NR == unix.SYS_SOCKET && r.arg(2) == unix.IPPROTO_MPTCP: // programs fall back to TCP
-		return func() { c.complete(0, unix.EPROTONOSUPPORT) }
-	case r.NR == unix.SYS_SOCKET && !r.crowded():
+	case c.NR == unix.SYS_SOCKET && c.Int(2) == unix.IPPROTO_MPTCP: // programs fall back to TCP
+		return func() { c.Return(0, unix.EPROTONOSUPPORT) }
+	case c.NR == unix.SYS_SOCKET && !c.Thread.Crowded():
 		return c.openRouting
-	case r.NR == unix.SYS_IOCTL && r.arg(1) == unix.SIOCGIFADDR && c.identify(r) != "":
+	case c.NR == unix.SYS_IOCTL && c.Int(1) == unix.SIOCGIFADDR && c.identify() != "":
 		return c.withPlace(c.tellAddress)
-	case r.NR == unix.SYS_IOCTL && r.arg(1) == unix.SIOCGIFCONF && c.identify(r) != "":
+	case c.NR == unix.SYS_IOCTL && c.Int(1) == unix.SIOCGIFCONF && c.identify() != "":
 		return c.withPlace(c.listAddresses)
-	case (r.NR == unix.SYS_RECVMSG || r.NR == unix.SYS_RECVFROM) && c.identify(r) == "NETLINK":
+	case (c.NR == unix.SYS_RECVMSG || c.NR == unix.SYS_RECVFROM) && c.identify() == "NETLINK":
 		return c.withPlace(c.receiveRouting)
 	}
 	return nil
@@ -67,13 +68,13 @@ func (c *socketCall) interfaceEntries(place *netcall.Reply) [][]byte {
 
 func (c *socketCall) tellAddress(place *netcall.Reply) {
 	name := make([]byte, unix.IFNAMSIZ)
-	if c.sys.ReadMem(int(c.TID), c.Args[2], name) != nil {
-		c.goOn() // it fails
+	if c.Read(c.Args[2], name) != nil {
+		c.Continue() // it fails
 		return
 	}
 	for _, entry := range c.interfaceEntries(place) {
 		if unix.ByteSliceToString(entry) == unix.ByteSliceToString(name) {
-			c.finish(0, c.write(c.Args[2], entry[:unix.IFNAMSIZ+unix.SizeofSockaddrInet4]))
+			c.finish(0, c.Write(c.Args[2], entry[:unix.IFNAMSIZ+unix.SizeofSockaddrInet4]))
 			return
 		}
 	}
@@ -83,65 +84,37 @@ func (c *socketCall) tellAddress(place *netcall.Reply) {
 func (c *socketCall) listAddresses(place *netcall.Reply) {
 	var conf [2]uint64 // struct ifconf: a size, a buffer
 	entries := c.interfaceEntries(place)
-	err := c.sys.ReadMem(int(c.TID), c.Args[2], kernel.Bytes(conf[:]))
+	err := c.Read(c.Args[2], kernel.Bytes(conf[:]))
 	if err == nil && conf[1] != 0 {
 		entries = entries[:min(len(entries), int(uint32(conf[0]))/len(entries[0]))] //nolint:gosec // an int
-		err = c.write(conf[1], slices.Concat(entries...))
+		err = c.Write(conf[1], slices.Concat(entries...))
 	}
 	if err == nil {
-		err = c.write(c.Args[2], halfWords(uint32(len(slices.Concat(entries...))))) //nolint:gosec // two entries
+		err = c.Write(c.Args[2], halfWords(uint32(len(slices.Concat(entries...))))) //nolint:gosec // two entries
 	}
 	c.finish(0, err)
 }
 
 // openRouting answers socket(2) for a routing socket. If none of their numbers is free, it gets an ordinary one.
 func (c *socketCall) openRouting() {
-	kind := c.arg(1)
-	cloexec := kind&unix.SOCK_CLOEXEC != 0
-	if c.listeners.traced != nil {
-		if fd, err := c.openRoutingItself(kind, cloexec); err == nil {
-			c.finish(fd, nil)
-		} else {
-			c.goOn()
-		}
-		return
+	kind := c.Int(1)
+	opening := intercept.Opening{
+		First: firstRouting, Last: lastRouting, CloseOnExec: kind&unix.SOCK_CLOEXEC != 0, Free: freeRouting,
+		Open: func() (int, error) { return unix.Socket(unix.AF_NETLINK, kind|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE) },
 	}
-	if !c.commit() {
-		return
+	if c.commit() && !c.OpenInRange(opening) {
+		c.Continue()
 	}
-	fd, err := unix.Socket(unix.AF_NETLINK, kind|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
-	if err != nil {
-		c.goOn()
-		return
-	}
-	deliver(c.request, &delivery{fd: fd, cloexec: cloexec, put: func(r *request) (int, error) {
-		r.giving.Lock()
-		defer r.giving.Unlock()
-		for n := firstRouting; n <= lastRouting; n++ {
-			if errors.Is(unix.Lstat(procfs.FDPath(int(r.TID), n), new(unix.Stat_t)), unix.ENOENT) && r.calls.seccomp.GiveAs(r.ID, fd, n, cloexec) == nil {
-				return n, nil
-			}
-		}
-		return r.calls.seccomp.Give(r.ID, fd, cloexec)
-	}})
 }
 
-func (c *socketCall) openRoutingItself(kind int, cloexec bool) (int, error) {
-	fd, err := c.call(unix.SYS_SOCKET, unix.AF_NETLINK, kind, unix.NETLINK_ROUTE)
-	if err != nil {
-		return none, err
-	}
-	dup := unix.F_DUPFD
-	if cloexec {
-		dup = unix.F_DUPFD_CLOEXEC
-	}
-	if moved, err := c.call(unix.SYS_FCNTL, fd, dup, firstRouting); err == nil {
-		if moved <= lastRouting {
-			fd, moved = moved, fd
+// freeRouting returns the caller's lowest free number for a routing socket, or none.
+func freeRouting(c *intercept.Call) int {
+	for n := firstRouting; n <= lastRouting; n++ {
+		if errors.Is(unix.Lstat(procfs.FDPath(c.Thread.ID, n), new(unix.Stat_t)), unix.ENOENT) {
+			return n
 		}
-		_, _ = c.call(unix.SYS_CLOSE, moved) // nothing was sent
 	}
-	return fd, nil
+	return none
 }
 
 // routingBuffer is where recvmsg(2) or recvfrom(2) wants a message of the kernel.
@@ -153,20 +126,20 @@ type routingBuffer struct {
 // routingBuffer returns false for a message in several parts, which libraries do not ask for.
 func (c *socketCall) routingBuffer() (routingBuffer, bool) {
 	if c.NR == unix.SYS_RECVFROM {
-		return routingBuffer{c.Args[1], c.Args[2], c.Args[4], c.Args[5], c.arg(3)}, true
+		return routingBuffer{c.Args[1], c.Args[2], c.Args[4], c.Args[5], c.Int(3)}, true
 	}
 	var header [4]uint64 // of struct msghdr: name, its size, vector, its length
 	var vector [2]uint64
-	ok := c.sys.ReadMem(int(c.TID), c.Args[1], kernel.Bytes(header[:])) == nil && header[3] == 1 &&
-		c.sys.ReadMem(int(c.TID), header[2], kernel.Bytes(vector[:])) == nil
-	return routingBuffer{vector[0], vector[1], header[0], c.Args[1] + 8, c.arg(2)}, ok
+	ok := c.Read(c.Args[1], kernel.Bytes(header[:])) == nil && header[3] == 1 &&
+		c.Read(header[2], kernel.Bytes(vector[:])) == nil
+	return routingBuffer{vector[0], vector[1], header[0], c.Args[1] + 8, c.Int(2)}, ok
 }
 
 func (c *socketCall) receiveRouting(place *netcall.Reply) {
 	const longest, controlSize = 1 << 16, 40 // bytes; the offset in struct msghdr, before the flags
 	b, ok := c.routingBuffer()
 	if !ok || c.fetchSocket() != nil {
-		c.goOn()
+		c.Continue()
 		return
 	}
 	data := make([]byte, min(b.size, longest))
@@ -180,13 +153,13 @@ func (c *socketCall) receiveRouting(place *netcall.Reply) {
 		if protocol, _ := c.sys.SockInt(c.socket, unix.SOL_SOCKET, unix.SO_PROTOCOL); protocol == unix.NETLINK_ROUTE { // it is open
 			showOwnAddress(data, place.Host, c.network.Self)
 		}
-		err = c.write(b.data, data)
+		err = c.Write(b.data, data)
 	}
 	if err == nil && b.sender != 0 && sender != nil {
 		err = c.writeAddress(b.sender, b.senderSize, halfWords(unix.AF_NETLINK, sender.Pid, sender.Groups))
 	}
 	if err == nil && c.NR == unix.SYS_RECVMSG {
-		err = c.write(c.Args[1]+controlSize, halfWords(0, 0, uint32(flags))) //nolint:gosec // flags
+		err = c.Write(c.Args[1]+controlSize, halfWords(0, 0, uint32(flags))) //nolint:gosec // flags
 	}
 	c.finish(n, err)
 }

@@ -1,4 +1,4 @@
-package witness
+package addresses
 
 import (
 	"cmp"
@@ -13,13 +13,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/intercept"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/netcall"
 )
 
-// network is that of a pod without a network namespace, whose socket calls the supervisor makes.
-type network struct {
+// Network is the handler for a pod without a network namespace, whose socket calls the supervisor makes.
+type Network struct {
 	netcall.Pod
 	supervisor netcall.Line
 	place      atomic.Pointer[netcall.Reply] // to netcall.Interface
@@ -30,105 +31,90 @@ type network struct {
 	plainCount atomic.Uint32
 }
 
-// ShareNetwork has the socket calls of the processes sent to the supervisor. It precedes Open.
-func ShareNetwork(w *Witness, pod netcall.Pod, supervisor netcall.Line) {
-	w.network = &network{Pod: pod, supervisor: supervisor}
+// NewNetwork returns a handler that sends socket calls to the supervisor.
+func NewNetwork(pod netcall.Pod, supervisor netcall.Line) *Network {
+	return &Network{Pod: pod, supervisor: supervisor}
 }
 
-// messageRules announce calls that also carry the messages of ranks, so they come first in a filter.
-func messageRules() []rule {
-	is := func(arg int, k uint32, want bool) test { return test{arg, unix.BPF_JEQ, k, want} }
-	routing := []test{{0, unix.BPF_JGE, firstRouting, true}, {0, unix.BPF_JGT, lastRouting, false}}
-	return []rule{
-		{unix.SYS_RECVFROM, append(routing[:2:2], is(4, 0, false))},
-		{unix.SYS_RECVFROM, append(routing[:2:2], is(3, unix.MSG_DONTWAIT, true), is(2, 8192, true))}, // of musl
-		{unix.SYS_RECVMSG, routing},
-		{unix.SYS_SENDTO, []test{is(5, 0, false), is(5, unix.SizeofSockaddrNetlink, false)}},
-	}
+// Rules announce the calls that name addresses.
+func (*Network) Rules() []intercept.Rule {
+	on, is, isNot := intercept.On, intercept.Is, intercept.IsNot
+	from, to := intercept.AtLeast(0, firstRouting), intercept.AtMost(0, lastRouting)
+	messages := intercept.Frequent( // these calls also carry the messages of ranks
+		on(unix.SYS_RECVFROM, from, to, isNot(4, 0)),
+		on(unix.SYS_RECVFROM, from, to, is(3, unix.MSG_DONTWAIT), is(2, 8192)), // of musl
+		on(unix.SYS_RECVMSG, from, to),
+		on(unix.SYS_SENDTO, isNot(5, 0), isNot(5, unix.SizeofSockaddrNetlink)))
+	return append(messages,
+		on(unix.SYS_BIND), on(unix.SYS_LISTEN), on(unix.SYS_CONNECT), on(unix.SYS_ACCEPT), on(unix.SYS_ACCEPT4),
+		on(unix.SYS_GETSOCKNAME), on(unix.SYS_GETPEERNAME),
+		on(unix.SYS_SOCKET, is(0, unix.AF_NETLINK), is(2, unix.NETLINK_ROUTE)),
+		on(unix.SYS_SOCKET, is(2, unix.IPPROTO_MPTCP)),
+		on(unix.SYS_IOCTL, is(1, unix.SIOCGIFADDR)),
+		on(unix.SYS_IOCTL, is(1, unix.SIOCGIFCONF)))
 }
 
-// socketRules announce the other calls that name addresses.
-func socketRules() []rule {
-	is := func(arg int, k uint32) test { return test{arg, unix.BPF_JEQ, k, true} }
-	return []rule{
-		{nr: unix.SYS_BIND},
-		{nr: unix.SYS_LISTEN},
-		{nr: unix.SYS_CONNECT},
-		{nr: unix.SYS_ACCEPT},
-		{nr: unix.SYS_ACCEPT4},
-		{nr: unix.SYS_GETSOCKNAME},
-		{nr: unix.SYS_GETPEERNAME},
-		{unix.SYS_SOCKET, []test{is(0, unix.AF_NETLINK), is(2, unix.NETLINK_ROUTE)}},
-		{unix.SYS_SOCKET, []test{is(2, unix.IPPROTO_MPTCP)}},
-		{unix.SYS_IOCTL, []test{is(1, unix.SIOCGIFADDR)}},
-		{unix.SYS_IOCTL, []test{is(1, unix.SIOCGIFCONF)}},
-	}
-}
-
-// translate takes over a call that names an address of the job, and reports whether it did. The call may wait for another
+// Handle takes a call that names an address of the job. The call may wait for another
 // pod or for a client, so it leaves the worker.
-func translate(r *request) bool {
-	if r.network == nil {
-		return false
-	}
-	c := &socketCall{request: &request{worker: &worker{Witness: r.Witness}, Announced: r.Announced, calls: r.calls}, socket: none}
-	answer := c.decode(r)
+func (n *Network) Handle(call *intercept.Call) bool {
+	c := &socketCall{Call: call, network: n, socket: none}
+	answer := c.decode()
 	if answer == nil {
 		return false
 	}
-	r.listeners.answering.Add(1)
+	c.Call = c.Detach()
 	go func() { // ends when the call is answered or interrupted
 		defer func() {
 			if why := recover(); why != nil { // the end of init would end the job
 				c.finish(0, unix.EIO)
 			}
 			c.closeSocket()
-			c.listeners.answered()
+			c.Close()
 		}()
 		answer()
 	}()
 	return true
 }
 
-// decode returns what answers the call, or nil if the call is left to the journal and the kernel. It reads through r.
-func (c *socketCall) decode(r *request) func() {
-	switch r.NR {
+// decode returns what answers the call, or nil if the call is left to other handlers and the kernel.
+func (c *socketCall) decode() func() {
+	switch c.NR {
 	case unix.SYS_BIND, unix.SYS_CONNECT:
-		return c.decodeAddressed(r, r.Args[1], r.arg(2))
+		return c.decodeAddressed(c.Args[1], c.Int(2))
 	case unix.SYS_SENDTO:
-		return c.decodeAddressed(r, r.Args[4], r.arg(5))
+		return c.decodeAddressed(c.Args[4], c.Int(5))
 	case unix.SYS_SENDMSG:
 		var name [2]uint64 // of struct msghdr
-		if r.words(1, name[:]) == nil {
-			return c.decodeAddressed(r, name[0], int(int32(name[1]))) //nolint:gosec // a socklen_t
+		if c.ReadWords(1, name[:]) == nil {
+			return c.decodeAddressed(name[0], int(int32(name[1]))) //nolint:gosec // a socklen_t
 		}
 	case unix.SYS_LISTEN:
-		if c.identify(r) == "TCP" {
-			return func() { c.forward(netcall.Request{Op: netcall.Listen, Backlog: c.arg(1)}) }
+		if c.identify() == "TCP" {
+			return func() { c.forward(netcall.Request{Op: netcall.Listen, Backlog: c.Int(1)}) }
 		}
 	case unix.SYS_ACCEPT, unix.SYS_ACCEPT4:
-		if c.identify(r) == "TCP" && (&caller{request: r}).hasRoom() { // else it fails
+		if c.identify() == "TCP" && c.Thread.HasRoom() { // else it fails
 			return c.accept
 		}
 	case unix.SYS_GETSOCKNAME, unix.SYS_GETPEERNAME:
-		if r.network.isPlain(r) {
+		if c.network.isPlain(c.Call) {
 			return nil
 		}
-		if protocol := c.identify(r); protocol == "TCP" || protocol == "UDP" {
+		if protocol := c.identify(); protocol == "TCP" || protocol == "UDP" {
 			return c.tellName
 		}
 	default:
-		return c.decodeInterfaces(r)
+		return c.decodeInterfaces()
 	}
 	return nil
 }
 
 // identify returns the protocol of the socket in the first argument, and notes its family; "" if it is no socket.
-func (c *socketCall) identify(r *request) string {
+func (c *socketCall) identify() string {
 	var name [32]byte
 	n := 0
-	if r.rights.asInit(func() (err error) {
-		n, err = unix.Getxattr(procfs.FDPath(int(r.TID), r.arg(0)), "system.sockprotoname", name[:])
+	if c.Thread.AsInit(func() (err error) {
+		n, err = unix.Getxattr(procfs.FDPath(c.Thread.ID, c.Int(0)), "system.sockprotoname", name[:])
 		return err
 	}) != nil {
 		return ""
@@ -143,26 +129,26 @@ func (c *socketCall) identify(r *request) string {
 // ownPrefix begins the names of lampause's abstract sockets, which are the same in every pod.
 const ownPrefix = "\x00lampause"
 
-func (c *socketCall) decodeAddressed(r *request, pointer uint64, size int) func() {
+func (c *socketCall) decodeAddressed(pointer uint64, size int) func() {
 	raw := make([]byte, min(max(size, 0), unix.SizeofSockaddrUnix))
-	if len(raw) < 2 || r.read(pointer, raw) != nil {
+	if len(raw) < 2 || c.Read(pointer, raw) != nil {
 		return nil
 	}
 	family, at := parseAddress(raw)
-	if family == unix.AF_UNIX && strings.HasPrefix(string(raw[2:]), ownPrefix) && r.NR != unix.SYS_SENDMSG {
+	if family == unix.AF_UNIX && strings.HasPrefix(string(raw[2:]), ownPrefix) && c.NR != unix.SYS_SENDMSG {
 		return func() { c.withOwnName("@" + string(raw[3:]) + c.network.Suffix) }
 	}
 	if !at.IsValid() {
 		return nil
 	}
-	protocol, ofPod := c.identify(r), slices.Contains(r.network.All, at.Addr())
+	protocol, ofPod := c.identify(), slices.Contains(c.network.All, at.Addr())
 	q := netcall.Request{Addr: at}
 	switch {
 	case protocol != "TCP" && protocol != "UDP", family != c.family && protocol == "TCP":
 		return nil
-	case r.NR == unix.SYS_BIND && (ofPod || protocol == "TCP"):
+	case c.NR == unix.SYS_BIND && (ofPod || protocol == "TCP"):
 		q.Op = netcall.Bind
-	case r.NR == unix.SYS_CONNECT && (ofPod || protocol == "TCP" && (at.Addr().IsLoopback() || at.Addr().IsUnspecified())):
+	case c.NR == unix.SYS_CONNECT && (ofPod || protocol == "TCP" && (at.Addr().IsLoopback() || at.Addr().IsUnspecified())):
 		q.Op = netcall.Connect
 		return func() { q.MPI = c.hasMPI(); c.forward(q) }
 	case ofPod:
@@ -182,7 +168,7 @@ func (c *socketCall) withOwnName(name string) {
 	}
 	err := c.fetchSocket()
 	if err == nil && len(data) > 0 {
-		err = c.sys.ReadMem(int(c.TID), c.Args[1], data)
+		err = c.Read(c.Args[1], data)
 	}
 	if !c.commit() {
 		return
@@ -208,9 +194,9 @@ func (c *socketCall) forward(q netcall.Request) {
 
 func (c *socketCall) conclude(reply netcall.Reply) {
 	if c.closeSocket(); reply.GoOn {
-		c.goOn()
+		c.Continue()
 	} else {
-		c.complete(0, reply.Errno)
+		c.Return(0, reply.Errno)
 	}
 }
 
@@ -232,13 +218,13 @@ func (c *socketCall) tellName() {
 // writeAddress stores a socket address as the kernel does: cut to the size at one pointer, which then gets the full size.
 func (c *socketCall) writeAddress(to, sizeAt uint64, raw []byte) error {
 	var size [4]byte
-	if err := c.sys.ReadMem(int(c.TID), sizeAt, size[:]); err != nil {
+	if err := c.Read(sizeAt, size[:]); err != nil {
 		return err
 	}
-	if err := c.write(to, raw[:min(len(raw), int(binary.NativeEndian.Uint32(size[:])))]); err != nil {
+	if err := c.Write(to, raw[:min(len(raw), int(binary.NativeEndian.Uint32(size[:])))]); err != nil {
 		return err
 	}
-	return c.write(sizeAt, halfWords(uint32(len(raw)))) //nolint:gosec // a few bytes
+	return c.Write(sizeAt, halfWords(uint32(len(raw)))) //nolint:gosec // a few bytes
 }
 
 // formatAddress is the reverse of parseAddress.
@@ -251,11 +237,11 @@ func formatAddress(family int, at netip.AddrPort) []byte {
 	return slices.Concat(raw, make([]byte, 4), a[:], make([]byte, 4))
 }
 
-// plainMost bounds network.plain.
+// plainMost bounds Network.plain.
 const plainMost = 1 << 16
 
 // notePlain records a connection whose addresses need no translation: an accepted one, or else the caller's socket.
-func (n *network) notePlain(reply netcall.Reply, accepted, socket int) {
+func (n *Network) notePlain(reply netcall.Reply, accepted, socket int) {
 	var st unix.Stat_t
 	if accepted != none {
 		socket = accepted
@@ -269,9 +255,9 @@ func (n *network) notePlain(reply netcall.Reply, accepted, socket int) {
 	n.plain.Store([2]uint64{st.Dev, st.Ino}, true)
 }
 
-func (n *network) isPlain(r *request) bool {
+func (n *Network) isPlain(c *intercept.Call) bool {
 	var st unix.Stat_t
-	err := r.inTable(func(dir int) error { return unix.Fstatat(dir, strconv.Itoa(r.arg(0)), &st, 0) })
+	err := c.Thread.InTable(func(dir int) error { return unix.Fstatat(dir, strconv.Itoa(c.Int(0)), &st, 0) })
 	_, plain := n.plain.Load([2]uint64{st.Dev, st.Ino})
 	return err == nil && plain
 }
@@ -285,7 +271,7 @@ func (c *socketCall) hasMPI() bool {
 	known, _ := c.network.inMPI.Load(c.TID)
 	last, _ := known.(seen) // else it is zero
 	if c.network.Guards && !last.has && time.Since(last.at) > time.Second {
-		last = seen{netcall.LoadsMPI(int(c.TID)), time.Now()}
+		last = seen{netcall.LoadsMPI(c.Thread.ID), time.Now()}
 		c.network.inMPI.Store(c.TID, last)
 	}
 	return last.has

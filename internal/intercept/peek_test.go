@@ -1,4 +1,4 @@
-package witness
+package intercept
 
 import (
 	"os"
@@ -9,8 +9,8 @@ import (
 
 // TestPeeksAreCurrentAndBounded: a kept entry shows a descriptor as it is now, and an error once it is closed.
 func TestPeeksAreCurrentAndBounded(t *testing.T) {
-	r := request{worker: &worker{peeks: peeks{}}}
-	defer r.peeks.dropAll()
+	r := Thread{worker: &worker{peeks: peeks{}}}
+	defer r.worker.peeks.dropAll()
 	f, err := os.Create(t.TempDir() + "/f")
 	if err != nil {
 		t.Fatal(err)
@@ -25,17 +25,17 @@ func TestPeeksAreCurrentAndBounded(t *testing.T) {
 			if _, err := f.Seek(at, 0); err != nil {
 				t.Fatal(err)
 			}
-			if info, err := r.info(os.Getpid(), fd); err != nil || info.Pos != at {
+			if info, err := r.FDInfo(os.Getpid(), fd); err != nil || info.Pos != at {
 				t.Fatalf("at %d: %+v, %v", at, info, err)
 			}
 		}
 		if _ = unix.Close(fd); i == 0 {
-			if _, err := r.info(os.Getpid(), fd); err == nil {
+			if _, err := r.FDInfo(os.Getpid(), fd); err == nil {
 				t.Errorf("descriptor %d seems open", fd)
 			}
 		}
 	}
-	if len(r.peeks) != mostPeeks {
-		t.Errorf("%d entries are open, want %d", len(r.peeks), mostPeeks)
+	if len(r.worker.peeks) != mostPeeks {
+		t.Errorf("%d entries are open, want %d", len(r.worker.peeks), mostPeeks)
 	}
 }

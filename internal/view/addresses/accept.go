@@ -1,4 +1,4 @@
-package witness
+package addresses
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/intercept"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/netcall"
 	"github.com/lampause/lampause/internal/proc"
@@ -15,10 +16,10 @@ import (
 func (c *socketCall) accept() {
 	flags := 0
 	if c.NR == unix.SYS_ACCEPT4 {
-		flags = c.arg(3)
+		flags = c.Int(3)
 	}
 	if flags&^(unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK) != 0 {
-		c.complete(0, unix.EINVAL)
+		c.Return(0, unix.EINVAL)
 		return
 	}
 	reply, fd, ok := c.nextClient()
@@ -45,7 +46,7 @@ func (c *socketCall) accept() {
 			c.finish(0, err)
 			return
 		}
-		c.handOver(fd, flags&unix.SOCK_CLOEXEC != 0)
+		c.GiveFD(fd, flags&unix.SOCK_CLOEXEC != 0)
 	}
 }
 
@@ -54,13 +55,13 @@ func (c *socketCall) nextClient() (reply netcall.Reply, fd int, ok bool) {
 	if c.fetchSocket() == nil && c.network.accepting.Load() == 0 && isIdle(c.socket) {
 		return netcall.Reply{Errno: unix.EAGAIN}, none, true
 	}
-	c.tracer.Serves(int(c.TID), true)
+	c.SetReady(true)
 	c.network.accepting.Add(1)
 	if reply, fd, ok = c.ask(netcall.Request{Op: netcall.Accept, MPI: c.hasMPI()}); !ok {
 		return reply, fd, false
 	}
 	c.network.accepting.Add(-1)
-	c.tracer.Serves(int(c.TID), false)
+	c.SetReady(false)
 	flags, _ := c.sys.FileFlags(c.socket) // it is open
 	if _, waited := c.network.waited.Load(c.TID); reply.Errno == unix.ECONNABORTED && (waited || flags&unix.O_NONBLOCK != 0) {
 		reply.Errno = unix.EAGAIN
@@ -86,10 +87,10 @@ func (c *socketCall) awaitClient(began time.Time) bool {
 		if c.network.waited.Store(c.TID, true); c.awaitsItself(time.Duration(limit) * time.Microsecond) {
 			return false
 		}
-		if ready, err := c.sys.Poll(c.socket, unix.POLLIN, int(lookEvery.Milliseconds())); ready != 0 || err != nil || time.Since(asked) > askAgain {
+		if ready, err := c.sys.Poll(c.socket, unix.POLLIN, int(intercept.LookEvery.Milliseconds())); ready != 0 || err != nil || time.Since(asked) > askAgain {
 			return true
 		}
-		if c.isWanted() {
+		if c.MustYield() {
 			c.yield(proc.Interrupted)
 			return false
 		}
@@ -98,11 +99,11 @@ func (c *socketCall) awaitClient(began time.Time) bool {
 	return false
 }
 
-// awaitsItself has a traced caller wait and repeat its call, and reports whether it does. limit may be 0 for none.
+// awaitsItself asks the caller to wait and repeat its call, and reports whether it does. limit may be 0 for none.
 func (c *socketCall) awaitsItself(limit time.Duration) bool {
 	expired := unix.EAGAIN
 	if limit == 0 {
 		limit, expired = askAgain, proc.Restart
 	}
-	return c.listeners.traced != nil && c.listeners.traced.Await(c.ID, c.arg(0), limit, expired) == nil
+	return c.AwaitInput(c.Int(0), limit, expired)
 }

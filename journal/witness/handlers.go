@@ -1,0 +1,57 @@
+package witness
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/intercept"
+	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/internal/unmapped"
+	"github.com/lampause/lampause/internal/view/addresses"
+	"github.com/lampause/lampause/internal/view/ids"
+)
+
+// ShareNetwork has the socket calls of the processes sent to the supervisor. It precedes Open.
+func ShareNetwork(w *Witness, pod netcall.Pod, supervisor netcall.Line) {
+	w.network = addresses.NewNetwork(pod, supervisor)
+}
+
+// intercept starts the layer with the handlers that the pod needs. files comes last, and may be nil. Unless that fails, it
+// calls installed before the first answer.
+func (w *Witness) intercept(files intercept.Handler, installed func()) error {
+	handlers := []intercept.Handler{&w.status}
+	if w.network != nil {
+		handlers = append(handlers, w.network)
+	}
+	if w.Redirect != nil {
+		handlers = append(handlers, addresses.Redirect(w.Redirect))
+	}
+	if w.unmapped {
+		users := &ids.Handler{Groups: unmapped.Groups(), Record: w.recordPermissions}
+		handlers, w.status.Owners = append(handlers, users), users.HasSecondGroup()
+	}
+	if files != nil {
+		handlers = append(handlers, files)
+	}
+	return w.layer.Start(intercept.Config{
+		Handlers: handlers, Watch: seenRules, Installed: installed, NewCall: w.pending.finish,
+		Report: func(err error) { w.outside.add(&w.outside.unseen, err.Error()) },
+	})
+}
+
+// Interception is the pid1.Interception of the witness. Where /proc does not count seccomp filters, it intercepts calls
+// even without a journal: else a checkpoint would miss the program's own.
+func (w *Witness) Interception() (first []unix.SockFilter, attach func(pid int) error) {
+	if !w.layer.Tried() && (w.network != nil || !kernel.SeccompCount.Available()) {
+		_ = w.intercept(nil, func() {}) // where that is forbidden, so are the program's filters
+	}
+	if w.network != nil && !w.layer.Active() { // other users could reach its ports
+		return intercept.Refuse(fmt.Errorf("intercept its socket calls, which a job without network namespaces needs (see lam doctor): %w", unix.EPERM))
+	}
+	return w.layer.Interception()
+}
+
+// Reap returns the next child of init that has ended; it is a pid1.Reaper.
+func (w *Witness) Reap() (pid int, status unix.WaitStatus, err error) { return w.layer.Reap() }
