@@ -12,9 +12,9 @@ import (
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/slurm"
 	"github.com/lampause/lampause/batch/internal/step"
-	"github.com/lampause/lampause/batch/internal/step/mpi"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/internal/mpilib"
 )
 
 // srunCall is one call of lam srun. Its program is carried in a step of Slurm, which has its own processes and
@@ -33,7 +33,7 @@ func (r *runner) srun(ctx context.Context, c rerun.Command, args []string) error
 		return err
 	}
 	s := srunCall{r, c, lam, args}
-	several, launcher, inSlurm := NewAllocation(r.Invocation).Several(c), mpi.IsLauncher(c.Program[0]), r.Env.Get("SLURM_JOB_ID") != ""
+	several, launcher, inSlurm := NewAllocation(r.Invocation).Several(c), mpilib.IsLauncher(c.Program[0]), r.Env.Get("SLURM_JOB_ID") != ""
 	hasSpares := slices.ContainsFunc(c.Own, func(word string) bool { return strings.HasPrefix(word, "--lam-spares") })
 	switch inside := script.Inside(os.Getenv); {
 	case inside && inSlurm && !launcher:

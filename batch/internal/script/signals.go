@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/step"
 	"github.com/lampause/lampause/batch/internal/step/node"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/mpilib"
 )
 
 // SignalSteps implements carry.Script. The srun of each step forwards the signal. SIGTERM also goes to MPI
@@ -28,7 +29,7 @@ func (s *Script) SignalSteps(sig unix.Signal) {
 		switch name, _, _ := strings.Cut(filepath.Base(argv[0]), "."); {
 		case name == "srun", argv[0] == s.Lam && argv[1] == step.Command:
 			send += step.TaskSignalBase
-		case sig != unix.SIGTERM, name != "mpirun" && name != "mpiexec":
+		case sig != unix.SIGTERM, !mpilib.IsLauncher(argv[0]):
 			continue
 		}
 		env, _ := procfs.Environ(pid) // it may have ended, or be another user's

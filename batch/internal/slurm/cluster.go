@@ -15,9 +15,9 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/step/layout"
-	"github.com/lampause/lampause/batch/internal/step/mpi"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/host/version"
+	"github.com/lampause/lampause/internal/mpilib"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/lamd/local"
 )
@@ -110,7 +110,7 @@ func (a *Allocation) noSpare() []string {
 // command returns the arguments of mpirun for what srun was to run.
 func (a *Allocation) command(c rerun.Command, s spread) []string {
 	args := a.noSpare()
-	if mpi.IsLauncher(c.Program[0]) {
+	if mpilib.IsLauncher(c.Program[0]) {
 		return append(args, c.Program[1:]...)
 	}
 	return append(append(args, "-n", strconv.Itoa(s.ranks)), c.Program...)

@@ -9,7 +9,6 @@ import (
 	"strconv"
 
 	"github.com/lampause/lampause/batch/internal/rerun"
-	"github.com/lampause/lampause/batch/internal/step/mpi"
 	"github.com/lampause/lampause/internal/mpilib"
 	"github.com/lampause/lampause/internal/mpilib/mpich"
 	"github.com/lampause/lampause/internal/rankenv"
@@ -24,7 +23,7 @@ func (a *Allocation) Step(c rerun.Command) (srun []string, err error) {
 		return nil, err
 	}
 	words, env := append(c.Words(nil), "--mpi=none"), []string{envProgram, rankenv.SrunVariable + "=1"}
-	if mpi.IsLauncher(c.Program[0]) {
+	if mpilib.IsLauncher(c.Program[0]) {
 		srun, words = without(perTaskVariables()), append(words, oneTask(a.Env.Get("SLURM_CPUS_ON_NODE"))...)
 		env = append(env, a.launcherSlots(c)...)
 	}

@@ -39,17 +39,12 @@ type Library struct {
 // NeedsPMIx reports whether even a single task needs a PMIx server: under Slurm, Open MPI 4 does not start without.
 func (l Library) NeedsPMIx() bool { return l.Protocol == PMIx && !l.doubtful }
 
-// IsLauncher reports whether a program is known to start ranks.
-func IsLauncher(program string) bool {
-	return named(program, "mpirun mpiexec mpiexec.hydra mpirun.mpich mpiexec.mpich mpirun.openmpi mpiexec.openmpi orterun prterun")
-}
-
 // IsContainer reports whether a program is known to run another in a container, where Detect cannot look.
 func IsContainer(program string) bool { return named(program, "apptainer singularity ch-run") }
 
 // mayBeRank is false for launchers, their daemons, and tools that take programs only as data.
 func mayBeRank(command []string) bool {
-	return !IsLauncher(command[0]) && !named(command[0],
+	return !mpilib.IsLauncher(command[0]) && !named(command[0],
 		"orted prted hydra_pmi_proxy hydra_bstrap_proxy pmi_proxy cat cp date echo hostname ldd ls mkdir mv nproc rm rsync sleep tar true")
 }
 
@@ -138,7 +133,7 @@ func (d *detector) scan(text string, depth int) {
 }
 
 func (d *detector) inspect(word string, depth int) {
-	d.mpi4py, d.launcher = d.mpi4py || strings.Contains(word, "mpi4py"), d.launcher || IsLauncher(word)
+	d.mpi4py, d.launcher = d.mpi4py || strings.Contains(word, "mpi4py"), d.launcher || mpilib.IsLauncher(word)
 	if d.seen[word] || len(d.seen) >= maxWords || !mayBeRank([]string{word}) {
 		return
 	}
