@@ -22,9 +22,9 @@ type Launcher struct {
 }
 
 // dropBootstrap removes the choice of how hydra starts its proxies, and the arguments for that. Slurm sets
-// both in every job.
+// both in every job. HYDRA_LAUNCH_TYPE stays: Intel MPI's launcher sets it for its proxies.
 func (v vars) dropBootstrap() {
-	v.drop("HYDRA_BOOTSTRAP*", "HYDRA_LAUNCH*", "I_MPI_HYDRA_BOOTSTRAP*")
+	v.drop("HYDRA_BOOTSTRAP*", "HYDRA_LAUNCHER*", "HYDRA_LAUNCH_EXTRA_ARG*", "I_MPI_HYDRA_BOOTSTRAP*")
 }
 
 // dropPMIChoice makes MPI libraries use their built-in PMI-1 client, which hydra and the pods serve.

@@ -37,6 +37,10 @@ func Overrule(env []string, exe string, argv []string) []string {
 	} else {
 		v.forkRanks()
 	}
+	// Whoever has started a rank under PMIx has chosen the protocol, as the srun stand-in does.
+	if key := "MPIR_CVAR_PMI_VERSION"; given[key] != "" && given["PMIX_NAMESPACE"] != "" && !Launches(exe, argv) {
+		v[key] = given[key]
+	}
 	if agent := v[agentVariable]; agent != "" {
 		v.reachPods(agent)
 	}

@@ -43,6 +43,18 @@ func TestOverrule(t *testing.T) {
 	}
 }
 
+func TestOverruleKeepsWhatLaunchersTellTheirChildren(t *testing.T) {
+	for _, target := range []Target{{}, {Pod: true, Launcher: &Launcher{Agent: "/lam/ssh"}}} {
+		env := append(Make(nil, target), "HYDRA_LAUNCH_TYPE=0", "PMIX_NAMESPACE=job", "MPIR_CVAR_PMI_VERSION=x")
+		if got := Overrule(env, "/bin/child", nil); got != nil {
+			t.Errorf("%+v: a child gets %q", target, got)
+		}
+		if got := Overrule(env, "/bin/mpiexec", nil); got == nil || slices.Contains(got, "MPIR_CVAR_PMI_VERSION=x") {
+			t.Errorf("%+v: another launcher keeps the protocol: %q", target, got)
+		}
+	}
+}
+
 // The parameter files of an Open MPI count that only the command line names.
 func TestOverruleReadsFiles(t *testing.T) {
 	prefix := t.TempDir()
