@@ -91,7 +91,7 @@ func unpack(dir string) error {
 
 // scripts writes the scripts of bench/mpi to dir, to be executed.
 func scripts(dir string) error {
-	for _, name := range []string{"plain.sh", "enter.sh", "files.sh"} {
+	for _, name := range []string{"plain.sh", "enter.sh", "files.sh", "resumed.sh"} {
 		text, err := sources.ReadFile("mpi/" + name)
 		if err == nil {
 			err = os.WriteFile(filepath.Join(dir, name), text, 0o700)

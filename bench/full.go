@@ -21,7 +21,7 @@ const FullParts = "inplace srun wide idle crowd huge lost serial"
 const LAMMPSPart = "lammps"
 
 // namedParts run only if they are named.
-const namedParts = "hostnet " + LAMMPSPart
+const namedParts = "hostnet resumed " + LAMMPSPart
 
 const sizedParts = SpeedParts + " " + FullParts + " " + namedParts
 

@@ -64,6 +64,7 @@ func (s *speed) parts() map[string]speedPart {
 		"spare":    {run: s.spare, once: true, memory: 6, disk: 7},
 		"move":     {run: s.move, memory: 6, disk: 11},
 		"files":    {run: s.files, once: true},
+		"resumed":  {run: resumedPart{s}.run, once: true},
 		"tap":      {run: s.tap, once: true},
 		"hostnet":  {run: func(ctx context.Context, _ int) error { return hostNetwork(ctx, s) }, once: true},
 		"inplace":  {run: s.inPlace, memory: 3, disk: 2},

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/job"
 )
 
@@ -48,6 +49,8 @@ type Manifest struct {
 	Clock        Clock               `json:"clock"`
 	Files        map[string]job.File `json:"files"` // page files by name, also shared ones; set by Writer.Commit
 	Tails        map[string]uint64   `json:"tails"` // XXH3 of their trailers, which cover all of them; set by Writer.Commit
+
+	Identities *fileid.Record `json:"identities,omitempty"` // of files; nil in older images
 }
 
 // StdioCount is how many bytes a rank had written to one of its output

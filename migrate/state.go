@@ -23,7 +23,7 @@ import (
 func (b *builder) state(ctx context.Context) error {
 	b.descs = b.newDescriptions()
 	b.descs.Object = func(id int) (int, error) { return b.openObject(ctx, id) }
-	pod := restore.Pod{Descriptions: b.descs, Deleted: b.m.Deleted, Places: b.m.Places, SysV: b.m.SysV, Late: fdkind.IsLate}
+	pod := restore.Pod{Descriptions: b.descs, Deleted: b.m.Deleted, SysV: b.m.SysV, Late: fdkind.IsLate}
 	if len(b.m.Queues) > 0 {
 		pod.Queues = b.m.Queues
 	}

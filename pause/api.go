@@ -8,6 +8,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/state/scratch"
@@ -59,6 +60,8 @@ type Config struct {
 	Scratch *scratch.Tracker
 	// Durable lists directories that a restart will find although they are below Temporary: Whole leaves them out.
 	Durable []string
+	// Identities returns the table through which the processes see their files, for images. It may be nil.
+	Identities func() (*fileid.Table, error)
 
 	// KeepInputs puts copies of the user's programs, libraries and small input files into the images, for the
 	// case that they are replaced. Epochs share these copies.
@@ -172,6 +175,8 @@ type Report struct {
 	Unfit     []string           // Preflight: the obstacles that also prevent a rollback: all but descriptors
 	Locks     []Lock             // Freeze
 	Notes     []job.Note         // Rollback: what is not as it was at the epoch
+
+	Identities *fileid.Record // Rollback: of the files at the epoch
 }
 
 // Extra is what the supervisor adds to a manifest: its own state at the epoch.

@@ -14,7 +14,7 @@ func (c *Config) memoryOptions() memory.Options {
 }
 
 func (c *Config) snapshotOptions(lean bool) snapshot.Options {
-	o := snapshot.Options{Files: c.Files, Temporary: c.Temporary, Own: c.Own, Durable: c.Durable, Lean: lean}
+	o := snapshot.Options{Files: c.Files, Temporary: c.Temporary, Own: c.Own, Durable: c.Durable, Lean: lean, Identities: c.Identities}
 	if c.Whole {
 		o.Scratch = c.Scratch
 	}

@@ -1,5 +1,5 @@
 #!/bin/bash
-# files.sh STAGE WORKLOAD COUNT INPUT: the workloads of the part "files"; bench/files.go has their counts.
+# files.sh STAGE WORKLOAD COUNT INPUT: the workloads of the parts "files" and "resumed", which have their counts.
 #
 #   input   once, in the directory INPUT: what all runs read
 #   before  in the directory of a run: the files that are older than the job
@@ -92,6 +92,8 @@ case "$1 $2" in
 		db.executemany("INSERT INTO samples (label) VALUES (?)", ([f"{n:0200}"] for n in range(int(sys.argv[1]))))
 	END
 	;;
+"work numpy") for ((i = 0; i < count; i++)); do python3 -c 'import numpy'; done ;;
+"work stats") perl -e 'stat $ARGV[0] or die for 1 .. $ARGV[1]' "$TMPDIR/file" "$count" ;;
 "work appends") for ((i = 0; i < count; i++)); do echo "iteration $i" >>progress; done ;;
 "work creates")
 	writers=()

@@ -6,10 +6,17 @@ import "github.com/lampause/lampause/job"
 // job or of its MPI. No result depends on whether it is rolled back.
 func Disposable(path string) bool {
 	const hex = "[0-9a-f][0-9a-f][0-9a-f][0-9a-f]"
-	return IsCache(path) || job.Exempt(path, []string{
-		"/dev", "/proc", "/sys", "hsperfdata_*",
-		"ompi.*.[0-9]*", "ompi.[0-9]*", "openmpi-sessions-*", "prte.*.[0-9]*", "prterun.*.[0-9]*", "pmix.*.[0-9]*", "spmix_appdir_*",
+	return IsCache(path) || IsSession(path) || job.Exempt(path, []string{
+		"/dev", "/proc", "/sys",
 		"lam-" + hex + hex, // $TMPDIR under lam batch
+	})
+}
+
+// IsSession reports whether a file is in the session directory of an MPI or another runtime.
+func IsSession(path string) bool {
+	return job.Exempt(path, []string{
+		"hsperfdata_*",
+		"ompi.*.[0-9]*", "ompi.[0-9]*", "openmpi-sessions-*", "prte.*.[0-9]*", "prterun.*.[0-9]*", "pmix.*.[0-9]*", "spmix_appdir_*",
 	})
 }
 

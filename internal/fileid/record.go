@@ -1,11 +1,21 @@
 package fileid
 
+import (
+	"slices"
+	"syscall"
+)
+
 // Record is what an image holds about the identities of files. All values are the real ones at the epoch, and no
 // restore updates them. Paths are bytes, as JSON holds only UTF-8.
 type Record struct {
 	Table  *Table  `json:"table,omitempty"` // in force at the epoch
 	Mounts []Mount `json:"mounts,omitempty"`
 	Files  []File  `json:"files,omitempty"`
+}
+
+// MayChange reports whether a restart is likely to need a table even without a journal. r is nil if that is not known.
+func (r *Record) MayChange() bool {
+	return r == nil || r.Table != nil || slices.ContainsFunc(r.Files, File.IsData)
 }
 
 // Mount is a file system that the processes could reach.
@@ -20,11 +30,16 @@ type File struct {
 	Mode uint32 `json:"mode"`
 
 	// One of these leads to the file after a restore.
-	Place  int    `json:"place,omitempty"`  // 1-based index into the places of the image
+	Place  []byte `json:"place,omitempty"`  // a path in a temporary directory
 	Link   string `json:"link,omitempty"`   // below /proc, such as 12/fd/3
 	Mapped []byte `json:"mapped,omitempty"` // a path
 
 	Size      int64 `json:"size,omitempty"`      // of a mapped file
 	Stored    bool  `json:"stored,omitempty"`    // a restore may rewrite it from the image
 	Auxiliary bool  `json:"auxiliary,omitempty"` // it is lampause's or the MPI's, and no reason to intercept stat(2)
+}
+
+// IsData reports whether f is a scratch file of the job's own, or a regular file that it has open.
+func (f File) IsData() bool {
+	return !f.Auxiliary && (f.Stored || f.Link != "" && f.Mode&syscall.S_IFMT == syscall.S_IFREG)
 }

@@ -25,6 +25,9 @@ func (t *Thread) Lookup(dir int, name string, follow bool) (fd int, err error) {
 	if err != nil || name == "" {
 		return fd, err
 	}
+	if fd, err := t.lookUpAtOnce(fd, name, follow); err == nil || errors.Is(err, unix.ENOENT) {
+		return fd, err
+	}
 	if fd, name, err = t.Walk(fd, name, follow); err != nil {
 		return none, err
 	}
@@ -32,6 +35,43 @@ func (t *Thread) Lookup(dir int, name string, follow bool) (fd int, err error) {
 		return t.OpenPath(fd, name, 0)
 	}
 	return t.OpenPath(fd, name, unix.O_NOFOLLOW)
+}
+
+// lookUpAtOnce lets the kernel resolve a name, unless the result may depend on who asks, as below /proc/self. Of its errors
+// only ENOENT is sure to be the thread's.
+func (t *Thread) lookUpAtOnce(dir int, name string, follow bool) (fd int, err error) {
+	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS}
+	if !follow {
+		how.Flags |= unix.O_NOFOLLOW
+	}
+	switch {
+	case t.IsPlain():
+	case path.IsAbs(name):
+		how.Resolve |= unix.RESOLVE_IN_ROOT
+		if dir, err = t.OpenLink(t.ID, "root"); err != nil {
+			return none, err
+		}
+	default:
+		how.Resolve |= unix.RESOLVE_BENEATH
+	}
+	fd, err = unix.Openat2(dir, name, &how)
+	linked := errors.Is(err, unix.ELOOP)
+	if linked {
+		how.Resolve ^= unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_NO_MAGICLINKS
+		fd, err = unix.Openat2(dir, name, &how)
+	}
+	if err == nil {
+		t.opened = append(t.opened, fd)
+	}
+	if linked && (err != nil || t.InProc(fd)) {
+		return none, unix.ELOOP
+	}
+	return fd, err
+}
+
+// StatFD is statx(2) of a descriptor of the thread.
+func (t *Thread) StatFD(number, flags, mask int, st *unix.Statx_t) error {
+	return t.InTable(func(dir int) error { return unix.Statx(dir, strconv.Itoa(number), flags, mask, st) })
 }
 
 // maxLinks is how many links a name may lead through; path_resolution(7) has 40.

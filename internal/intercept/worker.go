@@ -2,6 +2,7 @@ package intercept
 
 import (
 	"fmt"
+	"os"
 	"runtime"
 
 	"golang.org/x/sys/unix"
@@ -18,6 +19,7 @@ type worker struct {
 	rights rights
 	self   person // the same as the processes that init starts
 	view   view   // of the file tree
+	users  string // its user namespace, as /proc names it
 	peeks  peeks
 	buf    [16 << 10]byte
 }
@@ -41,6 +43,7 @@ func (w *worker) prepare(heirs caps) error {
 	if err := w.rights.limit(heirs); err != nil {
 		return err
 	}
+	w.users, _ = os.Readlink(procfs.Path(procfs.Self, "ns/user")) // a kernel may have none
 	var err error
 	if w.self, err = w.person(unix.Gettid()); err == nil {
 		w.view, err = viewOf(unix.Gettid())

@@ -15,7 +15,7 @@ import (
 const (
 	maxPacket = 16 << 10 // bytes of a message
 	maxFDs    = 64       // descriptors beside it (SCM_MAX_FD is 253)
-	maxFile   = 32 << 20 // bytes of a memory file; arguments and environment are 6 MB at most (execve(2))
+	maxFile   = 1 << 30  // bytes of a memory file; the identities of a million files take 150 MB
 )
 
 // op is what is asked of init.

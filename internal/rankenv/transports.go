@@ -76,6 +76,9 @@ func (v vars) avoidWrongWindows(t Target) {
 // PodComponents is where a pod has its copy of companion.OpenMPIHook.
 const PodComponents = "/dev/shm/lam"
 
+// PodTemp is the $TMPDIR of ranks that have no other.
+const PodTemp = "/dev/shm/tmp"
+
 // addComponents makes Open MPI load the components in dir, too. It stops at the first directory of its list that
 // does not exist, so dir comes second: after the library's own, and before the user's, which few have.
 func (v vars) addComponents(dir string) {

@@ -5,6 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/internal/intercept"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/netcall"
@@ -55,3 +56,15 @@ func (w *Witness) Interception() (first []unix.SockFilter, attach func(pid int) 
 
 // Reap returns the next child of init that has ended; it is a pid1.Reaper.
 func (w *Witness) Reap() (pid int, status unix.WaitStatus, err error) { return w.layer.Reap() }
+
+// show carries out Show.
+func (w *Witness) show(t *fileid.Table) (Answer, error) {
+	if !w.layer.Active() {
+		return Answer{}, fmt.Errorf("%w: no calls are intercepted", ErrNone)
+	}
+	if w.files == nil { // only the handler of files notices user namespaces
+		w.layer.AssumeMixed()
+	}
+	w.status.Show(t)
+	return Answer{Unwatched: w.layer.Outdated(), Filters: w.layer.Plan(nil)}, nil
+}

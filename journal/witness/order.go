@@ -3,6 +3,7 @@ package witness
 import (
 	"fmt"
 
+	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
@@ -41,6 +42,10 @@ const (
 	Swap   Op = "swap"   // closes the listeners. Once it has Swapped, or failed, no process may run before Take has succeeded
 	Take   Op = "take"   // the Listeners of the planned filters
 	Save   Op = "save"   // copies the files that Replan has found Unwatched, in place of Swap
+
+	// These need no journal, nor do Swap and Take.
+	Intercept Op = "intercept" // before the first process: makes Show possible where Open has not
+	Show      Op = "show"      // stat(2) translates by Identities. If the answer is Unwatched, it plans the filters for that
 )
 
 // Order is a request to the witness of a pod.
@@ -68,6 +73,8 @@ type Order struct {
 	Detached bool `json:"detached,omitempty"`
 
 	Listeners map[int]int `json:"listeners,omitempty"` // Take: descriptors by pid
+
+	Identities *fileid.Table `json:"identities,omitempty"` // Show; nil withdraws one whose filters were not installed
 
 	Scope   *scratchdir.Scope `json:"scope,omitempty"` // Open: where scratch files are recorded; nil: nowhere
 	Scratch scratchdir.Paths  `json:"scratch,omitempty"`

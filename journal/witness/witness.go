@@ -60,6 +60,12 @@ func (w *Witness) Handle(question []byte) func() ([]byte, error) {
 	case err != nil, o.Op == Stop:
 	case o.Op == Open:
 		err = w.open(o)
+	case o.Op == Intercept:
+		if !w.layer.Tried() {
+			_ = w.intercept(nil, func() {}) // Show reports that
+		}
+	case o.Op == Show:
+		a, err = w.show(o.Identities)
 	case o.Op == Swap && w.layer.Active():
 		a.Swapped, err = w.layer.Swap()
 	case o.Op == Take && w.layer.Active():

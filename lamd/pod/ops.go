@@ -398,7 +398,11 @@ func (s *supervisor) rollback(ctx context.Context, q podapi.PhaseRequest) (podap
 	if err != nil {
 		return r, err
 	}
-	r.Notes = append(r.Notes, x.Findings...)
+	renumbered, err := s.identities.Restore(ctx, undo.Frozen{Init: s.procs.InitPID(), Processes: s.engine.Frozen()}, s.engine.Returned())
+	if err != nil {
+		return podapi.PhaseReply{LostRanks: s.spec.Placement.Ranks}, err
+	}
+	r.Notes = slices.Concat(r.Notes, renumbered, x.Findings)
 	s.procs.PutBack(x.Exits)
 	s.tentative, s.back = nil, wishes.RolledBack
 	return r, s.putBack(x, q, false)
@@ -427,14 +431,19 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 		}
 		return err
 	})
-	if err == nil {
-		err = s.files.StopWritesAgain(ctx, undo.Frozen{Init: s.procs.InitPID(), Processes: s.engine.Frozen()})
+	if err != nil {
+		return r, err
 	}
+	pod := undo.Frozen{Init: s.procs.InitPID(), Processes: s.engine.Frozen()}
+	if err := s.files.StopWritesAgain(ctx, pod); err != nil {
+		return r, err
+	}
+	renumbered, err := s.identities.Restore(ctx, pod, s.engine.Returned())
 	if err != nil {
 		return r, err
 	}
 	r.Notes = append(r.Notes, job.Notes(job.NoteAttribute, unbound)...)
-	r.Notes = slices.Concat(r.Notes, s.files.Inherit(x.Files), x.Findings)
+	r.Notes = slices.Concat(r.Notes, renumbered, s.files.Inherit(x.Files), x.Findings)
 	for _, path := range x.Awaited {
 		r.Notes = append(r.Notes, job.LockLost(path))
 	}

@@ -54,17 +54,18 @@ type supervisor struct {
 	link   podLink
 	engine *engine.Engine
 
-	mpi     *mpi.Library
-	stdio   *stdio.Streams
-	events  *record.Events
-	exits   *record.Exits
-	phases  *phase.Machine
-	lease   *lease.Keeper
-	procs   *launch.Processes
-	files   *files.Files
-	scratch *scratch.Tracker
-	shield  *network.Shield
-	watch   *network.Watch
+	mpi        *mpi.Library
+	stdio      *stdio.Streams
+	events     *record.Events
+	exits      *record.Exits
+	phases     *phase.Machine
+	lease      *lease.Keeper
+	procs      *launch.Processes
+	files      *files.Files
+	identities undo.Identities
+	scratch    *scratch.Tracker
+	shield     *network.Shield
+	watch      *network.Watch
 
 	onHost *hostnet.Network // the link of a pod without a network namespace; else nil
 	suffix string           // then it ends the names of abstract sockets
@@ -214,9 +215,10 @@ func (s *supervisor) makeParts() error {
 	if err != nil {
 		return err
 	}
+	s.identities = undo.Identities{Files: undo.FilesOf(&s.spec.Spec), Witness: s.procs.Files}
 	s.engine, err = engine.New(engine.Config{
 		Pod: s.spec, Ranks: s.members, Processes: s.procs, Lingered: s.lingered, Undone: s.files.Undone, Guard: s.files.Guard, Overdue: s.overdue, Hosts: s.link, Log: s.log,
-		Scratch: s.scratch, Promotes: s.promotes(), Hosted: hostedStreams(s),
+		Scratch: s.scratch, Promotes: s.promotes(), Hosted: hostedStreams(s), Identities: s.identities.Table,
 	})
 	if err != nil {
 		return err

@@ -40,6 +40,7 @@ type carried struct {
 	inner, pid int
 	pod        *pause.Pod
 	files      *undo.Driver
+	identities undo.Identities
 	scratch    *scratch.Tracker
 	temp       string    // belongs to the images
 	newest     job.Epoch // that a run may resume from
@@ -160,8 +161,13 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 	if err == nil {
 		_, err = c.scratch.Adopt(ctx, procfs.Root(n.PID()), img, true)
 	}
+	pod := undo.Frozen{Init: n.PID(), Processes: built.Processes.Frozen()}
 	if err == nil {
-		err = files.StopWritesAgain(ctx, undo.Frozen{Init: n.PID(), Processes: built.Processes.Frozen()})
+		err = files.StopWritesAgain(ctx, pod)
+	}
+	var renumbered []job.Note
+	if err == nil {
+		renumbered, err = c.identities.Restore(ctx, pod, undo.Return{Record: img.Manifest().Identities, Epoch: e, Rebuilt: true})
 	}
 	var late []string
 	if err == nil {
@@ -171,7 +177,7 @@ func (Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a 
 	if err = errors.Join(err, built.Close()); err != nil {
 		return nil, nil, errors.Join(err, requests.Close(), n.Close())
 	}
-	return c, slices.Concat(notes, stay, built.Notes(), job.Notes(job.NoteCallback, late...)), nil
+	return c, slices.Concat(notes, stay, renumbered, built.Notes(), job.Notes(job.NoteCallback, late...)), nil
 }
 
 // besideJournal returns the policy for the files that no journal restores.
@@ -201,6 +207,7 @@ func rollBackFiles(ctx context.Context, n *sandbox.Sandbox, e job.Epoch, a carry
 // newCarried makes the pod of a program that does not run yet.
 func newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scratch.Tracker, inner, pid int, a carry.Around) (*carried, error) {
 	c := &carried{ns: n, temp: a.Temp, files: files, scratch: tracker, inner: inner, pid: pid, durable: a.Dirs, preflight: a.Preflight, polled: a.Polled}
+	c.identities = undo.Identities{Files: files.Files, Witness: n.Files}
 	if len(a.Moved) > 0 || a.Script {
 		files.Root = procfs.Root(n.PID())
 	}
@@ -228,7 +235,10 @@ func newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scratch.Tracker
 }
 
 func (c *carried) outsiders() Outsiders {
-	return Outsiders{given: c.given, unattended: true, durable: c.durable, root: c.files.Root, scratch: c.scratch, polled: c.polled, journal: c.files.Files}
+	return Outsiders{
+		given: c.given, unattended: true, durable: c.durable, root: c.files.Root, scratch: c.scratch, polled: c.polled, journal: c.files.Files,
+		identities: c.identities.Table,
+	}
 }
 
 // Wait implements carry.Program. Processes that still read the program's output may finish.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"strings"
@@ -32,14 +33,16 @@ type covered struct {
 
 	Unrecorded bool `json:"unrecorded,omitempty"` // in an image: a journal was wanted, and there was none
 
-	Own      []string    `json:"own,omitempty"`      // in an image: directories whose contents it holds
-	Findings []job.Note  `json:"findings,omitempty"` // in an image: those of the rollbacks and restarts before it
-	Log      findingsLog `json:"log,omitempty"`      // in filesEnv
-	Root     int         `json:"root,omitempty"`     // in filesEnv: the pid of the program inside its namespace
+	Own      []string      `json:"own,omitempty"`      // in an image: directories whose contents it holds
+	Findings []job.Note    `json:"findings,omitempty"` // in an image: those of the rollbacks and restarts before it
+	Log      findingsLog   `json:"log,omitempty"`      // in filesEnv
+	Root     int           `json:"root,omitempty"`     // in filesEnv: the pid of the program inside its namespace
+	Table    tableFile     `json:"table,omitempty"`    // in filesEnv
+	Relay    sandbox.Relay `json:"relay,omitempty"`    // in filesEnv
 
-	log   *os.File // keeps Log
-	ran   bool     // the program has run under this command
-	final bool     // the program has ended by itself
+	served []io.Closer // keep Log, Table and Relay
+	ran    bool        // the program has run under this command
+	final  bool        // the program has ended by itself
 }
 
 // coveredBy reads the state in an image.
@@ -72,21 +75,31 @@ func coveredAround(pid int) (c covered, init int, err error) {
 // start makes namespaces for a program whose files are covered. It is not an error if their changes
 // cannot be witnessed; the result none then says why.
 func (c *covered) start(ctx context.Context, root int) (n *sandbox.Sandbox, none, err error) {
-	if c.Log, c.log, err = newFindingsLog(); err != nil {
-		return nil, nil, err
-	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, c.log.Close())
+			c.closeServed()
 		}
 	}()
-	text, err := json.Marshal(covered{Files: c.Files, Why: c.Why, Log: c.Log, Root: root})
+	for name, to := range map[string]*memoryFile{findingsName: (*memoryFile)(&c.Log), tableName: (*memoryFile)(&c.Table)} {
+		var file *os.File
+		if *to, file, err = newMemoryFile(name); err != nil {
+			return nil, nil, err
+		}
+		c.served = append(c.served, file)
+	}
+	c.Relay = sandbox.NewRelay()
+	text, err := json.Marshal(covered{Files: c.Files, Why: c.Why, Log: c.Log, Root: root, Table: c.Table, Relay: c.Relay})
 	if err != nil {
 		return nil, nil, err
 	}
 	if n, err = StartNamespace(ctx, sandbox.Spec{}, filesEnv+"="+string(text)); err != nil {
 		return nil, nil, err
 	}
+	listener, err := c.Relay.Serve(context.WithoutCancel(ctx), n)
+	if err != nil {
+		return nil, nil, errors.Join(err, n.Close())
+	}
+	c.served = append(c.served, listener)
 	files, none, err := watch(ctx, n, c.Files, nil)
 	switch {
 	case err != nil:
@@ -95,6 +108,12 @@ func (c *covered) start(ctx context.Context, root int) (n *sandbox.Sandbox, none
 		return n, nil, nil
 	}
 	return n, errors.New(files.Unprotected(none)), nil
+}
+
+func (c *covered) closeServed() {
+	for _, one := range c.served {
+		_ = one.Close() // nothing is on a disk
+	}
 }
 
 // unseen removes journals that no witness keeps up to date, so that no checkpoint relies on them.
@@ -115,7 +134,7 @@ func (c *covered) ended(ws unix.WaitStatus, err error) error {
 // end removes the journals if the files are final or no image can need them, and else records the stop.
 // Nothing runs in the namespaces any more.
 func (c *covered) end() {
-	_ = c.log.Close() // only memory
+	c.closeServed()
 	if len(c.Files.Dirs) == 0 || !c.final && undo.Begun(c.Files) {
 		if c.ran {
 			warnUnrecorded(undo.RecordStop(c.Files))

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -30,6 +31,8 @@ type Outsiders struct {
 	scratch    *scratch.Tracker // as in pause.Config
 	journal    journal.Config   // of an unattended program
 	polled     job.PolledLimit  // as in pause.Config
+
+	identities func() (*fileid.Table, error) // as in pause.Config
 }
 
 // extraName returns the name in an image of the external descriptor num.

@@ -63,6 +63,7 @@ type FileOptions struct {
 type procFiles struct {
 	*undo.Detached
 	program covered
+	init    int            // our pid of the init above a running program
 	policy  job.FilePolicy // what the user wants
 	choice  job.OnConflict // of a restart
 	notes   []job.Note     // of the rollback
@@ -77,7 +78,7 @@ func filesOf(pid int, o FileOptions) (*procFiles, error) {
 		return nil, err
 	}
 	d, err := undo.Find(undo.WithScope(c.Files, o.Scope), fmt.Sprintf("/proc/%d/root/proc", init))
-	return &procFiles{Detached: d, program: c, policy: job.FilePolicy(o.Files)}, err
+	return &procFiles{Detached: d, program: c, init: init, policy: job.FilePolicy(o.Files)}, err
 }
 
 // filesAgain finds the files of a program that is restarted from an image in the directory images.

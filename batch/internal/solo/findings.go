@@ -3,12 +3,7 @@ package solo
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io/fs"
 	"os"
-	"strconv"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/job"
@@ -17,46 +12,15 @@ import (
 // findingsLog leads to the findings of a program under `lam proc`. They are in a memory file of the
 // command that supervises it, which turns them into the exit status. Rollbacks add to them, and checkpoints
 // copy them into the image. It is "" for a program that has no such command.
-type findingsLog string
+type findingsLog memoryFile
 
 const findingsName = "lam-findings"
-
-// newFindingsLog makes a log that lasts until the file is closed.
-func newFindingsLog() (findingsLog, *os.File, error) {
-	self, err := os.Readlink("/proc/self")
-	if err != nil {
-		return "", nil, err
-	}
-	fd, err := unix.MemfdCreate(findingsName, unix.MFD_CLOEXEC)
-	if err != nil {
-		return "", nil, fmt.Errorf("memfd_create: %w", err)
-	}
-	return findingsLog(fmt.Sprintf("/proc/%s/fd/%d", self, fd)), os.NewFile(uintptr(fd), findingsName), nil
-}
-
-// open returns nil if l leads to no log. The path comes from the environment of another process, so the
-// file is identified before it is opened.
-func (l findingsLog) open(flags int) (*os.File, error) {
-	fd, err := unix.Open(string(l), unix.O_PATH|unix.O_CLOEXEC, 0)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", l, err)
-	}
-	defer func() { _ = unix.Close(fd) }()
-	held := "/proc/self/fd/" + strconv.Itoa(fd)
-	if name, err := os.Readlink(held); err != nil || name != "/memfd:"+findingsName+" (deleted)" {
-		return nil, err
-	}
-	return os.OpenFile(held, flags, 0)
-}
 
 func (l findingsLog) add(findings []job.Note) error {
 	if len(findings) == 0 {
 		return nil
 	}
-	f, err := l.open(os.O_WRONLY | os.O_APPEND)
+	f, err := memoryFile(l).open(findingsName, os.O_WRONLY|os.O_APPEND)
 	if f == nil {
 		return err
 	}
@@ -64,7 +28,7 @@ func (l findingsLog) add(findings []job.Note) error {
 }
 
 func (l findingsLog) read() (all []job.Note, err error) {
-	f, err := l.open(os.O_RDONLY)
+	f, err := memoryFile(l).open(findingsName, os.O_RDONLY)
 	if f == nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/cpus"
 	"github.com/lampause/lampause/internal/engine/sandbox"
+	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/progress"
@@ -91,8 +92,10 @@ func rebuildWith(ctx context.Context, n *sandbox.Sandbox, img *image.Reader, way
 	})
 	if err == nil {
 		way.notes = append(way.notes, built.Notes()...)
+		pod := undo.Frozen{Init: n.PID(), Processes: built.Processes.Frozen()}
+		err = way.restoreIdentities(ctx, n.Files, pod, undo.Return{Record: img.Manifest().Identities, Rebuilt: true})
 		findings := slices.Concat(way.program.Findings, job.Findings(way.policy, way.notes))
-		if err = errors.Join(way.restored(ctx), way.program.Log.add(findings)); err != nil {
+		if err = errors.Join(err, way.restored(ctx), way.program.Log.add(findings)); err != nil {
 			err = errors.Join(err, built.Close())
 		}
 	}

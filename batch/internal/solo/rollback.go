@@ -90,6 +90,9 @@ func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra
 	if errors.As(err, &refusal) { // nothing was touched: they run on when the pod is closed
 		return nil, explain(err)
 	}
+	if err == nil && way.program.Root != 0 { // else lam has not started it, and it has no init of ours
+		err = way.restoreIdentities(ctx, way.program.Relay.Files, undo.Frozen{Init: way.init, Processes: pause.Frozen(pod)}, undo.Return{Record: r.Identities})
+	}
 	var findings []job.Note
 	if err == nil {
 		way.notes = slices.Concat(way.notes, r.Notes, pod.EditedInputs(ctx, files.Scope.Exempt))

@@ -54,9 +54,6 @@ func memoryWriters() map[string]string {
 		"addresses.listAddresses":  "the result of SIOCGIFCONF",
 		"addresses.receiveRouting": "a reply of netlink",
 		"sigtrace.growStack":       "the initial stack after execve, with overruled MPI settings",
-
-		"gnutar.Retime":     "the ctime that tar has noted",
-		"sqlite.renumberIn": "the inode number that SQLite has noted",
 	}
 }
 

@@ -13,7 +13,8 @@ import (
 // the words of their strings. Remove words, and rename a key with its declaration, but add no word.
 func frozenNames() map[string]string {
 	return map[string]string{
-		"aside.Disposable":          "[0-9a-f][0-9a-f][0-9a-f][0-9a-f] /dev /proc /sys hsperfdata_* ompi.*.[0-9]* ompi.[0-9]* openmpi-sessions-* prte.*.[0-9]* prterun.*.[0-9]* pmix.*.[0-9]* spmix_appdir_* lam-",
+		"aside.Disposable":          "[0-9a-f][0-9a-f][0-9a-f][0-9a-f] /dev /proc /sys lam-",
+		"aside.IsSession":           "hsperfdata_* ompi.*.[0-9]* ompi.[0-9]* openmpi-sessions-* prte.*.[0-9]* prterun.*.[0-9]* pmix.*.[0-9]* spmix_appdir_*",
 		"aside.IsCache":             "/var/cache .cache __pycache__ .ccache .nv .fontconfig",
 		"container.IsServer":        "exe squashfuse squashfuse_ll",
 		"container.isRuntime":       "ch-run starter apptainer singularity",

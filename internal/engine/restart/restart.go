@@ -16,8 +16,10 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/state/identity"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/migrate"
 )
 
@@ -30,6 +32,11 @@ type Init interface {
 // mounter is an Init that provides migrate.Config.Tmpfs, as all of ours do.
 type mounter interface {
 	Tmpfs(ctx context.Context) (*os.File, error)
+}
+
+// witnessed is an Init that can intercept the calls of its processes, as all of ours can.
+type witnessed interface {
+	Files(ctx context.Context, o witness.Order) (witness.Answer, error)
 }
 
 // maxSeeds bounds the ranks whose mappings and threads are rebuilt at the same time: one for each core, as far as
@@ -61,6 +68,7 @@ func (p *Pod) Build(ctx context.Context, init Init, img *image.Reader, cfg migra
 		return err
 	}
 	m := img.Manifest()
+	identity.Complete(m)
 	var note string
 	if s := p.Standby; s != nil && s.procs != nil && !s.procs.Spent() { // its clocks are set, and have reached those of m
 		cfg.Standby, note = s.procs, s.note
@@ -130,6 +138,11 @@ func (p *Pod) Close() (err error) {
 
 // startSeeds starts the seeds for the processes of m. The caller ends them, also after an error.
 func startSeeds(ctx context.Context, init Init, m *image.Manifest) (seeds []pid1.Process, pids []int, _ error) {
+	if with, ok := init.(witnessed); ok && m.Identities.MayChange() {
+		if _, err := with.Files(ctx, witness.Order{Op: witness.Intercept}); err != nil {
+			return nil, nil, err
+		}
+	}
 	for i := range min(len(m.Ranks), maxSeeds()) {
 		s, err := startSeed(ctx, init, m.LastPID()+1+i)
 		if err != nil {

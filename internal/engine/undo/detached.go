@@ -151,6 +151,9 @@ func (d *Detached) Unrecorded(exact bool) job.Note {
 // Plays reports whether Aim has found its epoch.
 func (d *Detached) Plays() bool { return d.to.Epoch > 0 }
 
+// Target returns the epoch that Aim has found, or 0.
+func (d *Detached) Target() job.Epoch { return d.to.Epoch }
+
 // CheckInputs refuses a restart, before Play, if others have changed the files that the processes of m read.
 //
 // Expected errors: those of Check and of Inputs.Conflicts.

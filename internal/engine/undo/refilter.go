@@ -33,7 +33,7 @@ func (d *Driver) StopWrites(ctx context.Context, pod Frozen, writers []witness.W
 		return nil
 	}
 	a, _ := d.ask(ctx, witness.Order{Op: witness.Plan, Writers: writers}) //nolint:errcheck // Begin meets it, too
-	_, err := d.refilter(ctx, pod, a.Filters)
+	_, err := refilter(ctx, d.ask, pod, a.Filters)
 	return err
 }
 
@@ -49,14 +49,14 @@ func (d *Driver) StopWritesAgain(ctx context.Context, pod Frozen) error {
 	if err != nil || !a.Unwatched {
 		return err
 	}
-	if done, err := d.refilter(ctx, pod, a.Filters); done || err != nil {
+	if done, err := refilter(ctx, d.ask, pod, a.Filters); done || err != nil {
 		return err
 	}
 	return d.tell(ctx, witness.Order{Op: witness.Save})
 }
 
 // refilter gives each process its filter. It returns false if it has left all as they were.
-func (d *Driver) refilter(ctx context.Context, pod Frozen, filters map[int][]byte) (done bool, err error) {
+func refilter(ctx context.Context, ask Witness, pod Frozen, filters map[int][]byte) (done bool, err error) {
 	if len(filters) == 0 || len(filters) != len(pod.Processes) || ctx.Err() != nil {
 		return false, nil
 	}
@@ -80,17 +80,20 @@ func (d *Driver) refilter(ctx context.Context, pod Frozen, filters map[int][]byt
 	}
 	if proc.Intercepted(pod.Processes[0]) { // no listener is replaced, and a filter that only some have got does no harm
 		install := func(f *proc.Frozen) error { _, err := proc.Listen(ctx, f, filters[pids[f]]); return err }
-		return pod.each(install) == nil && d.tell(ctx, witness.Order{Op: witness.Take}) == nil, nil
+		if err = pod.each(install); err == nil {
+			_, err = ask(ctx, witness.Order{Op: witness.Take})
+		}
+		return err == nil, nil
 	}
 	if pod.each(rehearse) != nil {
 		return false, nil
 	}
-	a, err := d.ask(ctx, witness.Order{Op: witness.Swap})
+	a, err := ask(ctx, witness.Order{Op: witness.Swap})
 	if err == nil && !a.Swapped {
 		return false, nil
 	}
 	if err == nil {
-		err = d.listen(ctx, pod, pids, filters)
+		err = listen(ctx, ask, pod, pids, filters)
 	}
 	if err != nil { // without a listener their file calls would fail
 		_ = unix.Kill(pod.Init, unix.SIGKILL) // first, so that it reports no exits
@@ -101,7 +104,7 @@ func (d *Driver) refilter(ctx context.Context, pod Frozen, filters map[int][]byt
 }
 
 // listen installs the filters, and moves their listeners to the witness.
-func (d *Driver) listen(ctx context.Context, pod Frozen, pids map[*proc.Frozen]int, filters map[int][]byte) error {
+func listen(ctx context.Context, ask Witness, pod Frozen, pids map[*proc.Frozen]int, filters map[int][]byte) error {
 	var mu sync.Mutex
 	theirs := map[int]int{}
 	err := pod.each(func(f *proc.Frozen) error {
@@ -112,7 +115,7 @@ func (d *Driver) listen(ctx context.Context, pod Frozen, pids map[*proc.Frozen]i
 		return err
 	})
 	if err == nil {
-		_, err = d.ask(ctx, witness.Order{Op: witness.Take, Listeners: theirs})
+		_, err = ask(ctx, witness.Order{Op: witness.Take, Listeners: theirs})
 	}
 	if err != nil {
 		return err

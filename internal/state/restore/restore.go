@@ -10,8 +10,6 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/gnutar"
-	"github.com/lampause/lampause/internal/state/sqlite"
 	"github.com/lampause/lampause/process"
 )
 
@@ -36,7 +34,6 @@ type Pod struct {
 	Descriptions *process.Descriptions
 	Queues       []image.Queue // nil leaves POSIX message queues alone; an empty list removes all
 	Deleted      []image.DeletedEntry
-	Places       []image.Place
 	SysV         *image.SysV
 	Live         []int                         // pids of the surviving processes; none in a restart
 	Late         func(*image.Description) bool // descriptions that PrepareProcesses makes; may be nil
@@ -65,11 +62,6 @@ func (p *Pod) Restore(ctx context.Context, t Target) error {
 			return t.Each(ctx, func(f *proc.Frozen, want *image.Process) error { return process.RestoreSemUndo(ctx, f, p.SysV, want) })
 		},
 		t.FinishProcesses,
-		func(ctx context.Context) error {
-			return t.Each(ctx, func(f *proc.Frozen, want *image.Process) error {
-				return errors.Join(sqlite.Renumber(ctx, f, want, x.Want, p.Places), gnutar.Retime(f, want, x.Want))
-			})
-		},
 	} {
 		if err := step(ctx); err != nil {
 			return err

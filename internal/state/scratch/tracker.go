@@ -161,6 +161,9 @@ func (t *Tracker) Unsaved(ctx context.Context, root string) (bytes int64, err er
 // mpiSegment matches the shared memory of MPI libraries. Other jobs may use any other, such as a lock or a cache.
 var mpiSegment = regexp.MustCompile(`^/dev/shm/((vader|sm)_segment\.|osc_(sm|rdma)\.|open_mpi\.|mpich_shar_|mpich_shm_|ucx_shm_|Intel_MPI_)`)
 
+// IsSegment reports whether path is the shared memory of an MPI library.
+func IsSegment(path string) bool { return mpiSegment.MatchString(path) }
+
 // Vacate removes from this node what the job will not find here again, after its last checkpoint m has ended it:
 // the segments of its MPI and, in a batch job, the temporary files that no other job can know of. Files that have
 // changed since stay.

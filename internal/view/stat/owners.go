@@ -57,10 +57,11 @@ func (h *Handler) placeLibrary(c *intercept.Call) bool {
 func SeesOwners(c *intercept.Call) bool { return c.PC>>32 == ownersRange }
 
 // correctOwner replaces the ids of a file that the namespace does not map, and reports whether there were any.
-func (h *Handler) correctOwner(fd int, v unmapped.Version, uid, gid *uint32) bool {
-	if *uid != unmapped.Overflow && *gid != unmapped.Overflow {
+func (h *Handler) correctOwner(fd int, st *unix.Statx_t) bool {
+	if st.Uid != unmapped.Overflow && st.Gid != unmapped.Overflow {
 		return false
 	}
-	*uid, *gid = h.owners.Of(v, procfs.OwnFD(fd), *uid, *gid)
+	v := unmapped.Version{Dev: unix.Mkdev(st.Dev_major, st.Dev_minor), Ino: st.Ino, Ctime: timespec(st.Ctime)}
+	st.Uid, st.Gid = h.owners.Of(v, procfs.OwnFD(fd), st.Uid, st.Gid)
 	return true
 }

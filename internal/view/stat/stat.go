@@ -1,13 +1,17 @@
-// Package stat decides what stat(2) and its relatives show to a job.
+// Package stat decides what stat(2) and its relatives show to a job: the identities that files had before a restore
+// (package fileid), and the owners that the user namespace hides.
 package stat
 
 import (
 	"cmp"
-	"encoding/binary"
+	"errors"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/internal/intercept"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/unmapped"
 )
@@ -20,7 +24,12 @@ type Handler struct {
 
 	programs unmapped.Programs
 	owners   unmapped.Owners
+	table    atomic.Pointer[fileid.Table]
 }
+
+// Show has all stat calls answered by a table, once the filters have the new Rules. nil withdraws a table for which they
+// could not get them.
+func (h *Handler) Show(t *fileid.Table) { h.table.Store(t) }
 
 // statCalls lists the calls, the most frequent first.
 func statCalls() []int32 {
@@ -29,10 +38,16 @@ func statCalls() []int32 {
 
 // Rules implements intercept.Handler.
 func (h *Handler) Rules() []intercept.Rule {
-	if !h.Owners {
-		return nil
+	var all []intercept.Rule
+	if h.table.Load() != nil {
+		for _, nr := range statCalls() {
+			all = append(all, intercept.On(nr))
+		}
 	}
-	return intercept.Frequent(ownerRules()...)
+	if h.Owners {
+		all = append(all, ownerRules()...)
+	}
+	return intercept.Frequent(all...)
 }
 
 // request has the arguments of any stat call.
@@ -43,7 +58,10 @@ type request struct {
 	result uint64 // the address for the status
 }
 
-const noName = -1
+const (
+	noName    = -1
+	syncFlags = unix.AT_STATX_FORCE_SYNC | unix.AT_STATX_DONT_SYNC
+)
 
 // decode returns false for other calls.
 func decode(c *intercept.Call) (request, bool) {
@@ -71,53 +89,68 @@ func (h *Handler) Handle(c *intercept.Call) bool {
 	if !c.EnsureProgress() {
 		return true
 	}
-	var status any
-	if fd, err := q.open(c); err == nil && c.NR == unix.SYS_STATX {
-		status = h.statx(fd, q.flags, c.Int(3))
-	} else if err == nil {
-		status = h.stat(fd)
-	}
-	if status == nil {
+	var st unix.Statx_t
+	changed, err := h.look(c, &q, &st)
+	// If the kernel looks a path up again, it may find a file that has just got that name, and show its real identity.
+	final := h.table.Load() != nil && c.Thread.IsPlain() && c.GetsAnswer()
+	switch {
+	case final && errors.Is(err, unix.ENOENT):
+		c.Return(0, unix.ENOENT)
+	case err != nil, !changed && (!final || q.name == noName):
 		c.Continue()
-	} else if c.Commit() {
-		data, _ := binary.Append(nil, binary.NativeEndian, status) // it has a fixed size
-		c.Finish(0, c.Write(q.result, data))
+	case !c.Commit():
+	case c.Write(q.result, encode(c, &st)) != nil:
+		c.Continue() // the kernel reports the address
+	default:
+		c.Return(0, 0)
 	}
 	return true
 }
 
-// open returns a descriptor (O_PATH) of the call's file. After an error the call is left to the kernel.
-func (q request) open(c *intercept.Call) (_ int, err error) {
-	const known = unix.AT_SYMLINK_NOFOLLOW | unix.AT_EMPTY_PATH | unix.AT_NO_AUTOMOUNT | unix.AT_STATX_FORCE_SYNC | unix.AT_STATX_DONT_SYNC
-	name := ""
-	if q.name != noName {
+// look fills st with what the caller is to see, and reports whether that differs from the kernel's answer.
+func (h *Handler) look(c *intercept.Call, q *request, st *unix.Statx_t) (changed bool, err error) {
+	name, err := q.readName(c)
+	if err != nil {
+		return false, err
+	}
+	t, owners := &c.Thread, h.Owners && SeesOwners(c)
+	sync, mask := q.flags&syncFlags, unix.STATX_BASIC_STATS
+	if c.NR == unix.SYS_STATX {
+		mask = widenMask(c.Int(3), owners)
+	}
+	var fd int
+	if name != "" || owners || t.StatFD(q.dir, sync, mask, st) != nil {
+		if fd, err = t.Lookup(q.dir, name, q.flags&unix.AT_SYMLINK_NOFOLLOW == 0); err == nil {
+			err = unix.Statx(fd, "", sync|unix.AT_EMPTY_PATH, mask, st)
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	if c.NR == unix.SYS_STATX && name != "" && st.Attributes&unix.STATX_ATTR_AUTOMOUNT != 0 && q.flags&unix.AT_NO_AUTOMOUNT == 0 {
+		return false, errors.ErrUnsupported // the caller's own call mounts it
+	}
+	changed = owners && h.correctOwner(fd, st)
+	if !correctIdentity(h.table.Load(), st) {
+		return changed, nil
+	}
+	if name != "" && !t.MayReach(q.dir, name, q.flags&unix.AT_SYMLINK_NOFOLLOW == 0) {
+		return false, unix.EACCES
+	}
+	return true, t.MapOwner(&st.Uid, &st.Gid)
+}
+
+// readName returns the path of the call. If that is empty, the call is about q.dir.
+func (q *request) readName(c *intercept.Call) (name string, err error) {
+	const known = unix.AT_SYMLINK_NOFOLLOW | unix.AT_EMPTY_PATH | unix.AT_NO_AUTOMOUNT | syncFlags
+	if q.name != noName && (c.Args[q.name] != 0 || !kernel.StatTakesNull()) {
 		name, err = c.ReadPath(q.name)
 	}
 	if err != nil || q.flags&^known != 0 || name == "" && q.flags&unix.AT_EMPTY_PATH == 0 {
-		return -1, cmp.Or(err, intercept.ErrInvalid)
+		return "", cmp.Or(err, intercept.ErrInvalid)
 	}
-	return c.Thread.Lookup(q.dir, name, q.flags&unix.AT_SYMLINK_NOFOLLOW == 0)
-}
-
-// stat returns the status that the caller is to see, or nil if the kernel's will do.
-func (h *Handler) stat(fd int) any {
-	var st unix.Stat_t
-	if unix.Fstat(fd, &st) != nil || !h.correctOwner(fd, unmapped.Version{Dev: st.Dev, Ino: st.Ino, Ctime: st.Ctim}, &st.Uid, &st.Gid) {
-		return nil
+	if name == "" {
+		q.name = noName
 	}
-	return &st
-}
-
-// statx is stat for statx(2).
-func (h *Handler) statx(fd, flags, mask int) any {
-	var st unix.Statx_t
-	if unix.Statx(fd, "", flags|unix.AT_EMPTY_PATH, mask|unix.STATX_INO|unix.STATX_CTIME|unix.STATX_UID|unix.STATX_GID, &st) != nil ||
-		st.Attributes&unix.STATX_ATTR_AUTOMOUNT != 0 && flags&unix.AT_NO_AUTOMOUNT == 0 {
-		return nil
-	}
-	ctime := unix.Timespec{Sec: st.Ctime.Sec, Nsec: int64(st.Ctime.Nsec)}
-	if !h.correctOwner(fd, unmapped.Version{Dev: unix.Mkdev(st.Dev_major, st.Dev_minor), Ino: st.Ino, Ctime: ctime}, &st.Uid, &st.Gid) {
-		return nil
-	}
-	return &st
+	return name, nil
 }

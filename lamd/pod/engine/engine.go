@@ -18,6 +18,8 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/checkpoint"
+	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/podapi"
@@ -31,7 +33,7 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// Config is what an Engine needs. All fields but Hosted are required.
+// Config is what an Engine needs. All fields but Hosted and Identities are required.
 type Config struct {
 	Pod       podapi.PodSpec
 	Ranks     func() []Rank
@@ -47,6 +49,8 @@ type Config struct {
 
 	// Hosted makes the streams of a pod without a network namespace.
 	Hosted func(*stream.Streams) (*stream.Streams, error)
+
+	Identities func() (*fileid.Table, error) // as in pause.Config
 }
 
 // Rank is a rank as the engine sees it.
@@ -91,6 +95,8 @@ type Engine struct {
 	ranks   atomic.Pointer[[]Rank]  // at its freeze
 	loading atomic.Pointer[loading] // between Load and Rollback or Restore; Close may take it at any time
 	rebuilt *rebuilding             // between Restore and Release
+
+	returned undo.Return
 }
 
 // private is the pod's private directory, which contains $TMPDIR of the ranks.
@@ -131,7 +137,8 @@ func New(cfg Config) (*Engine, error) {
 			Streams: streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Polled: p.Polled, Log: cfg.Log,
 			Temporary: []string{private}, Own: []string{private}, Scratch: cfg.Scratch, Lingered: cfg.Lingered, SharedDir: sharedDir, Alone: sharedDir == nil,
 			Undone: cfg.Undone, Guard: cfg.Guard, Permit: cfg.permit, ImagesInMemory: images.InMemory(), Started: time.Now(),
-			Fatal: true, // else they run until pod-init has died too, perhaps without a lease
+			Identities: cfg.Identities,
+			Fatal:      true, // else they run until pod-init has died too, perhaps without a lease
 		}, files, true),
 	}, nil
 }
@@ -241,6 +248,9 @@ func (e *Engine) Frozen() []*proc.Frozen {
 	return pause.Frozen(e.pod)
 }
 
+// Returned describes the rollback or restore that has just succeeded.
+func (e *Engine) Returned() undo.Return { return e.returned }
+
 // Locks lists the file locks of the frozen ranks.
 func (e *Engine) Locks() []pause.Lock { return e.locks }
 
@@ -349,8 +359,10 @@ func (e *Engine) Stop(ctx context.Context) (podapi.PhaseReply, error) {
 // could not be put back, with an error.
 func (e *Engine) Rollback(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	e.loading.Swap(nil).wait(ctx)
-	reply, err := outcome(e.pod.Rollback(ctx, q.Epoch, uint64(q.Incarnation)))
+	r, err := e.pod.Rollback(ctx, q.Epoch, uint64(q.Incarnation))
+	reply, err := outcome(r, err)
 	if err == nil {
+		e.returned = undo.Return{Record: r.Identities, Epoch: q.Epoch}
 		reply.Notes = append(reply.Notes, e.pod.EditedInputs(ctx, e.cfg.Pod.Spec.FilesExempt)...)
 	}
 	return reply, err
@@ -396,7 +408,7 @@ func (e *Engine) Restore(ctx context.Context, q podapi.PhaseRequest, accept func
 	if err != nil {
 		return reply, nil, err
 	}
-	e.rebuilt = b
+	e.rebuilt, e.returned = b, undo.Return{Record: b.from.manifest.Identities, Epoch: q.Epoch, Rebuilt: true}
 	reply.TimesMS = map[string]float64{}
 	if procs := b.pod.Processes; procs != nil {
 		reply.Bytes, reply.Notes = procs.Bytes, b.pod.Notes()

@@ -15,7 +15,7 @@ const pmiFD = 3
 
 // podTmp is $TMPDIR of the ranks: a directory inside the pod's private
 // /dev/shm, so that it has the same name wherever the pod is built.
-const podTmp = "/dev/shm/tmp"
+const podTmp = rankenv.PodTemp
 
 // rankEnv returns the environment of a rank: that of its program, minus variables that another
 // launcher may have left, plus those that MPICH needs to find its PMI server and those by which

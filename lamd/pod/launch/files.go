@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/lampause/lampause/internal/engine/undo"
@@ -83,7 +84,7 @@ func (p *Processes) Files(ctx context.Context, o witness.Order) (witness.Answer,
 	p.mu.Lock()
 	err = p.blind
 	p.mu.Unlock()
-	if err != nil {
+	if err != nil && !slices.Contains([]witness.Op{witness.Intercept, witness.Show, witness.Swap, witness.Take}, o.Op) { // these need no journal
 		return witness.Answer{}, err
 	}
 	a, err := init.Files(ctx, o)

@@ -45,7 +45,7 @@ type survivors struct {
 func (t *survivors) restore(ctx context.Context) error {
 	snap := t.rb.snap
 	pod := restore.Pod{
-		Descriptions: t.plan.ours, Queues: snap.Shared.Queues, Deleted: snap.Shared.Deleted, Places: snap.Shared.Places, SysV: snap.Shared.SysV,
+		Descriptions: t.plan.ours, Queues: snap.Shared.Queues, Deleted: snap.Shared.Deleted, SysV: snap.Shared.SysV,
 		Live: t.rb.group.PIDs(),
 	}
 	if err := pod.Restore(ctx, t); err != nil || len(t.rb.lost.ranks) > 0 {

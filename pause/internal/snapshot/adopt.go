@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/internal/state/identity"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/object"
@@ -23,6 +24,7 @@ import (
 // has not run since.
 func Adopt(g *tree.Tree, r *image.Reader, rec *stream.Record, built bool) (*Snapshot, error) {
 	m := r.Manifest()
+	identity.Complete(m)
 	s := &Snapshot{Tree: g, Memory: &memory.Epoch{}, Shared: *m, Record: rec, inputs: m.Inputs}
 	s.Shared.Descriptions = slices.Clone(m.Descriptions)
 	pids, err := g.InnerPIDs()

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
@@ -27,6 +28,8 @@ type Options struct {
 
 	SharedPaths map[fdkind.FileKey]string // see fdtable.Sharing
 	Alone       bool
+
+	Identities func() (*fileid.Table, error)
 }
 
 // CaptureSend captures everything but receive queues; memory is still being

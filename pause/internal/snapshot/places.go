@@ -105,6 +105,7 @@ func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
 			continue
 		}
 		pc.snap.Shared.Places = append(pc.snap.Shared.Places, at)
+		pc.identities.AddPlace(&at, &st)
 	}
 	return nil
 }

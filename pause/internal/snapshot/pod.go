@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/internal/state/identity"
 	"github.com/lampause/lampause/internal/syspath"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
@@ -34,11 +35,14 @@ type podCapture struct {
 
 	scratch map[string]bool         // as from scratch.Tracker.Paths
 	writing map[fdkind.FileKey]bool // files that are open for writing
+
+	identities identity.Recorder
 }
 
 // run completes the snapshot, whose processes are captured.
 func (pc *podCapture) run(ctx context.Context, procs []*tree.Process, times timing.Parts) (err error) {
 	begin := time.Now()
+	pc.identities.Own = pc.cfg.Own
 	if err := pc.findObjects(ctx); err != nil {
 		return err
 	}
@@ -55,7 +59,34 @@ func (pc *podCapture) run(ctx context.Context, procs []*tree.Process, times timi
 	}
 	pc.snap.describe(pc.files)
 	pc.snap.identifyDirs()
+	if err := pc.recordIdentities(); err != nil {
+		return err
+	}
 	return pc.checkRoots()
+}
+
+// recordIdentities completes the record of file identities, which has the places.
+func (pc *podCapture) recordIdentities() error {
+	s, r := pc.snap, &pc.identities
+	if len(s.Procs) == 0 {
+		return nil
+	}
+	for _, c := range s.Procs {
+		r.AddProcess(s.rootOf(c), c.PID, &c.Image, s.Shared.Descriptions, func(i int) *unix.Stat_t { return &pc.files.Descs[i-1].Holders[0].Stat })
+	}
+	outer := s.Procs[0].PID
+	var err error
+	if len(s.Shared.Containers) > 0 {
+		outer, err = s.Tree.Outer()
+	}
+	if err == nil {
+		err = r.AddMounts(outer)
+	}
+	if err == nil && pc.cfg.Identities != nil {
+		r.Record.Table, err = pc.cfg.Identities()
+	}
+	s.Shared.Identities = new(r.Record)
+	return err
 }
 
 // add returns the number of the object of a file, which is o if the file is new.

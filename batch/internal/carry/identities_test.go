@@ -1,0 +1,46 @@
+package carry_test
+
+import (
+	"os"
+	"os/exec"
+	"syscall"
+	"testing"
+
+	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/internal/check/tier"
+)
+
+// These programs remember inode numbers or ctimes. The second run has another $TMPDIR and crashes.
+func TestProgramsRecogniseTheirFiles(t *testing.T) {
+	tier.Site(t)
+	bin := siteTools(t)
+	formattest.Must(t, os.CopyFS(bin, os.DirFS("testdata/identities")))
+	const archive = `ln -sf /usr link; seq 40000 >long; tar -cf links.tar link long`
+	const unpack = `{ head -c 50K; gate 1; cat; } <$BIN/links.tar | tar -x; gate 2; readlink link`
+	for name, c := range map[string]struct{ prepare, options, script string }{
+		"Fortran":            {"gfortran -o units units.f90", "", "units"},
+		"no journal":         {"gfortran -o units units.f90", "--files truncate", "units"},
+		"static SQLite":      {"cc -o ledger ledger.c -l:libsqlite3.a -lm", "", "ledger"},
+		"HDF5":               {"/usr/bin/python3 -c 'import h5py'", "", "/usr/bin/python3 $BIN/frames.py"},
+		"untar into scratch": {archive, "", "cd $TMPDIR; " + unpack},
+		"untar rolled back":  {archive, "", unpack},
+		"renamed tar": {"cp $(command -v tar) packer", "", `cd $TMPDIR; mkdir in; seq 200000 >in/f; touch -d 1999-01-01 in/f in
+			packer -c in | { head -c 100K; gate 1; head -c 100K; gate 2; cat; } | tar -tv`},
+		"deep find": {"", "", `cd $TMPDIR; mkdir -p 1/2/3/4/5/6/7/8/9; find 1 -xdev -depth \( -name 9 -exec gate 1 \; -exec gate 2 \; -o -print \)`},
+		"git": {"git version", "", `git init -q repo; cd repo; echo 1 >f; : >e; touch -d 1999-01-01 e f; git add .; gate 1
+			git diff-files --exit-code; echo 2 >>f; rm e; gate 2; git diff-files --name-status; cd ..; rm -rf repo`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			prepare := exec.CommandContext(t.Context(), "sh", "-ec", c.prepare)
+			prepare.Dir = bin
+			if out, err := prepare.CombinedOutput(); err != nil {
+				t.Skipf("needs %s: %s", c.prepare, out)
+			}
+			second := syscall.SIGKILL
+			if c.options != "" { // without a journal, a crash ends the job with 70
+				second = syscall.SIGTERM
+			}
+			newSiteJob(t, bin, "unset LOCAL; $LAM ${LAM:+"+c.options+"} bash -eo pipefail -c '"+c.script+"'").threeRuns(second)
+		})
+	}
+}

@@ -1,0 +1,95 @@
+// Package identity records the identities of a job's files at a checkpoint, and finds out after a restore which of
+// them have changed. Package fileid makes a table of that.
+package identity
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/fileid"
+	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/internal/state/scratch"
+	"github.com/lampause/lampause/internal/syspath"
+	"github.com/lampause/lampause/job"
+)
+
+// Recorder fills the record of one checkpoint, while the processes are frozen.
+type Recorder struct {
+	Own    []string // directories that belong to the job with all their contents
+	Record fileid.Record
+
+	held   map[fileid.ID]bool // open files and working directories in Record
+	mapped map[string]bool
+}
+
+func describe(st *unix.Stat_t) fileid.File {
+	return fileid.File{Status: fileid.Status{ID: fileid.ID{Dev: st.Dev, Ino: st.Ino}, Ctime: st.Ctim.Nano(), Mtime: st.Mtim.Nano()}, Mode: st.Mode}
+}
+
+// isAuxiliary reports whether a path is in the working space of lampause or an MPI, or has no file system behind it.
+func isAuxiliary(path string) bool {
+	return aside.IsSession(path) || scratch.IsSegment(path) || job.Within(path, []string{rankenv.PodComponents}) ||
+		strings.HasPrefix(path, "/memfd:") || syspath.OfMachine(path) && !job.Within(path, []string{"/dev/shm"})
+}
+
+// AddPlace records a file in a temporary directory.
+func (r *Recorder) AddPlace(at *image.Place, st *unix.Stat_t) {
+	f := describe(st)
+	f.Place, f.Stored = []byte(at.Path), at.Stored() || at.Created || job.Within(at.Path, r.Own)
+	given := !f.Stored || slices.Contains(r.Own, at.Path) || at.Path == rankenv.PodTemp // the job found it there
+	f.Auxiliary = given || isAuxiliary(at.Path)
+	r.Record.Files = append(r.Record.Files, f)
+}
+
+// AddProcess records the files that the process p, which we see as pid, uses in the file tree root. status returns that
+// of the description with a 1-based index. A file that cannot be reached is left out: the program cannot look at it, either.
+func (r *Recorder) AddProcess(root string, pid int, p *image.Process, descriptions []image.Description, status func(index int) *unix.Stat_t) {
+	if r.held == nil {
+		r.held, r.mapped = map[fileid.ID]bool{}, map[string]bool{}
+	}
+	var st unix.Stat_t
+	if unix.Stat(procfs.Path(pid, "cwd"), &st) == nil {
+		r.addHeld(describe(&st), fmt.Sprintf("%d/cwd", p.PID), p.Cwd, false)
+	}
+	for _, fd := range p.FDs {
+		if d := &descriptions[fd.Desc-1]; d.File != nil {
+			r.addHeld(describe(status(fd.Desc)), linkOf(p, fd), d.Path, d.Object != 0)
+		}
+	}
+	// The dynamic linker knows by their identities which libraries it has loaded.
+	for i := range p.Maps {
+		v := &p.Maps[i]
+		if v.File == nil || v.Object != 0 && v.Kind != image.MapObject || r.mapped[v.File.Path] {
+			continue
+		}
+		if r.mapped[v.File.Path] = true; unix.Stat(root+v.File.Path, &st) == nil && st.Ino == v.File.Ino {
+			f := describe(&st)
+			f.Mapped, f.Size, f.Stored, f.Auxiliary = []byte(v.File.Path), st.Size, v.Object != 0, isAuxiliary(v.File.Path)
+			r.Record.Files = append(r.Record.Files, f)
+		}
+	}
+}
+
+func linkOf(p *image.Process, fd image.FD) string { return fmt.Sprintf("%d/fd/%d", p.PID, fd.Num) }
+
+func (r *Recorder) addHeld(f fileid.File, link, path string, stored bool) {
+	if !r.held[f.ID] {
+		f.Link, f.Stored, f.Auxiliary = link, stored, isAuxiliary(path)
+		r.Record.Files, r.held[f.ID] = append(r.Record.Files, f), true
+	}
+}
+
+// AddMounts records the file systems that process pid sees. It touches none of them, as a server may hang.
+func (r *Recorder) AddMounts(pid int) error {
+	mounts, err := procfs.Mounts(pid)
+	for _, m := range mounts {
+		r.Record.Mounts = append(r.Record.Mounts, fileid.Mount{Point: []byte(m.Point), Dev: unix.Mkdev(uint32(m.Major), uint32(m.Minor))})
+	}
+	return err
+}
