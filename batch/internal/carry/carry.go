@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/streams"
@@ -30,11 +29,13 @@ func Run(ctx context.Context, cfg Config) (unix.WaitStatus, error) {
 	if err := c.adoptRules(); err != nil {
 		return 0, err
 	}
-	unwatch, err := c.watchSignals(ctx)
-	if err != nil {
-		return 0, err
+	if c.Script != nil || c.rules.Apply() {
+		unwatch, err := c.watched.start(ctx, c.System, c.rules)
+		if err != nil {
+			return 0, err
+		}
+		defer unwatch()
 	}
-	defer unwatch()
 	defer c.holdTraps()()
 	defer c.room.stop()
 	defer c.streams.Close()
@@ -54,7 +55,7 @@ func Run(ctx context.Context, cfg Config) (unix.WaitStatus, error) {
 }
 
 func (c *carrier) carry(ctx context.Context) (unix.WaitStatus, error) {
-	told, err := c.interruptible(ctx, c.ready)
+	told, err := c.interruptible(ctx, (&starter{carrier: c}).ready)
 	if err = c.refuseOnFullDisk(ctx, c.step, err); c.step == nil {
 		return c.unready(ctx, told, err)
 	}
@@ -83,45 +84,8 @@ func (c *carrier) carry(ctx context.Context) (unix.WaitStatus, error) {
 	return c.drive(ctx, told)
 }
 
-// ready finds the step of the call and has its program run, unless it has ended.
-func (c *carrier) ready(ctx context.Context) (err error) {
-	if c.step, err = c.find(ctx, c.space); err != nil {
-		return err
-	}
-	if c.startsOver() {
-		if err := errors.Join(c.step.Forget(ctx), host.RemoveAll(c.step.ScriptDir()), c.step.Close()); err != nil {
-			return err
-		}
-		if c.step, err = c.find(ctx, c.space); err != nil {
-			return err
-		}
-	} else if err := (evidence{c}).checkVanished(ctx); err != nil {
-		return err
-	}
-	c.space.Step, c.guard = c.step, c.newGuard()
-	if c.step.Record.Status != nil {
-		return c.guard.Enter(ctx)
-	}
-	if err := c.checkRenamed(ctx); err != nil {
-		return err
-	}
-	if err := c.guard.CheckRecognised(ctx); err != nil {
-		return err
-	}
-	if err := c.guard.Enter(ctx); err != nil {
-		return err
-	}
-	if err := c.checkLimits(); err != nil {
-		return err
-	}
-	if err := c.installScript(ctx); err != nil {
-		return err
-	}
-	c.backup = c.step.NewBackup()
-	return c.begin(ctx)
-}
-
-// carrier is a call of lam. It claims the step and starts or resumes its program; then a driver takes over.
+// carrier is a call of lam. It holds what outlasts the phases of the call: a starter claims the step and
+// starts the program, or has a resumer restart it; then a driver takes over.
 type carrier struct {
 	Config
 	rules   system.Rules
@@ -141,7 +105,6 @@ type carrier struct {
 	said          atomic.Int64  // bytes of messages since start
 	printedBefore string        // Mark.Printed of the checkpoint that it has resumed from
 	backup        *ledger.Backup
-	conflict      error // why it starts afresh
 }
 
 // run returns the record of the newest run.

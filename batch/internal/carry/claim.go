@@ -11,52 +11,51 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/batch/internal/workspace"
 )
 
 // find finds the step of the call, and waits until nobody else runs it.
-func (cfg *Config) find(ctx context.Context, space *workspace.Space) (*ledger.Step, error) {
-	j, err := system.AwaitJob(ctx, cfg.System, cfg.Say)
+func (c *starter) find(ctx context.Context) (*ledger.Step, error) {
+	j, err := system.AwaitJob(ctx, c.System, c.Say)
 	if err == nil {
-		err = cfg.checkInherited(j)
+		err = c.checkInherited(j)
 	}
 	if err == nil {
-		j, err = ledger.Resolve(ctx, cfg.Dir, j, cfg.System, cfg.Say)
+		j, err = ledger.Resolve(ctx, c.Dir, j, c.System, c.Say)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if len(cfg.Outputs) > 0 {
-		j.Outputs = cfg.allOutputs(j.Outputs)
+	if len(c.Outputs) > 0 {
+		j.Outputs = c.allOutputs(j.Outputs)
 	}
-	l, err := ledger.Open(ctx, cfg.Dir, j)
+	l, err := ledger.Open(ctx, c.Dir, j)
 	if err != nil {
 		return nil, err
 	}
 	if j.First || j.Sweeps {
-		if err := ledger.Sweep(ctx, cfg.Dir, cfg.System); err != nil {
-			cfg.Say("what jobs that are over left in " + cfg.Dir + " stays: " + err.Error())
+		if err := ledger.Sweep(ctx, c.Dir, c.System); err != nil {
+			c.Say("what jobs that are over left in " + c.Dir + " stays: " + err.Error())
 		}
 	}
-	into, err := streams.OwnFile(cfg.Stdio[1], j.Outputs)
+	into, err := streams.OwnFile(c.Stdio[1], j.Outputs)
 	if err != nil {
 		return nil, err
 	}
-	call, into := space.FirstCall(l, cfg.Name, into)
-	s, err := l.Claim(ctx, cfg.Name, call, into, func(where string) {
-		cfg.Say("waiting: the program still runs " + where)
+	call, into := c.space.FirstCall(l, c.Name, into)
+	s, err := l.Claim(ctx, c.Name, call, into, func(where string) {
+		c.Say("waiting: the program still runs " + where)
 	})
 	if err == nil && len(s.Beside) > 0 {
-		cfg.Say(fmt.Sprintf("%s writes to %s as well: after another run of the job, lines may be missing there or be there twice (give each a file, or write >>)", strings.Join(s.Beside, ", "), into))
+		c.Say(fmt.Sprintf("%s writes to %s as well: after another run of the job, lines may be missing there or be there twice (give each a file, or write >>)", strings.Join(s.Beside, ", "), into))
 	}
 	return s, err
 }
 
 // allOutputs adds the batch system's files to Outputs. A script that redirects itself repeats its first lines there.
-func (cfg *Config) allOutputs(ofSystem []system.Output) []system.Output {
-	all := system.Job{Outputs: slices.Clone(cfg.Outputs)}
+func (c *starter) allOutputs(ofSystem []system.Output) []system.Output {
+	all := system.Job{Outputs: slices.Clone(c.Outputs)}
 	for _, o := range ofSystem {
-		if info, err := os.Stat(o.Path); cfg.Script == nil && err == nil && info.Mode().IsRegular() && !all.IsOutput(info) {
+		if info, err := os.Stat(o.Path); c.Script == nil && err == nil && info.Mode().IsRegular() && !all.IsOutput(info) {
 			all.Outputs = append(all.Outputs, system.Output{Path: host.Resolved(o.Path), Appends: o.Appends})
 		}
 	}

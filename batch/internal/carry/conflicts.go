@@ -12,21 +12,21 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// resumable reports whether the program resumes from epoch e, before any file or output is touched. If
+// resumable reports whether the program resumes from the epoch, before any file or output is touched. If
 // others have changed its files and the user wants to start afresh then, it discards the checkpoints.
 //
 // Expected errors: job.ErrConflict; Refusal; those of the file system.
-func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
+func (c *resumer) resumable(ctx context.Context) (bool, error) {
 	r := &c.step.Record
 	r.Files = undo.WithScope(r.Files, c.Scope)
-	c.exemptOutput(new(r.Marks[e]))
-	if err := c.checkRemoved(e); err != nil && c.Afresh {
+	c.exemptOutput(new(r.Marks[c.epoch]))
+	if err := c.checkRemoved(c.epoch); err != nil && c.Afresh {
 		c.conflict, r.Findings = err, nil
 		return false, c.step.Keep(0)
 	} else if err != nil && c.OnConflict != job.ConflictKeep {
-		return false, c.notRestarted(e, err)
+		return false, c.notRestarted(err)
 	}
-	if r.Marks[e].Temp && r.Temp != "" {
+	if r.Marks[c.epoch].Temp && r.Temp != "" {
 		err := c.space.PlaceTemp()
 		if err == nil {
 			err = c.space.ReplaceMissing()
@@ -35,19 +35,19 @@ func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 			return false, fmt.Errorf("a place for temporary files: %w", err)
 		}
 	}
-	inputs, err := c.inputConflicts(ctx, e)
+	inputs, err := c.inputConflicts(ctx)
 	if errors.As(err, new(*helper.MissingError)) {
-		return false, c.notRestarted(e, ledger.Refusal{Err: err})
+		return false, c.notRestarted(ledger.Refusal{Err: err})
 	}
 	if errors.Is(err, image.ErrMismatch) {
-		return false, c.elsewhere(ctx, c.notRestarted(e, err))
+		return false, c.elsewhere(ctx, c.notRestarted(err))
 	}
-	err = undo.Check(r.Files, e, c.OnConflict, append(inputs, c.guard.Conflicts()...)...)
+	err = undo.Check(r.Files, c.epoch, c.OnConflict, append(inputs, c.guard.Conflicts()...)...)
 	switch {
 	case !errors.Is(err, job.ErrConflict):
 		return true, nil // the rollback checks again, and reports a journal that cannot be read
 	case !c.Afresh:
-		return false, c.notRestarted(e, err)
+		return false, c.notRestarted(err)
 	}
 	c.conflict, r.Findings = err, nil
 	return false, c.step.Keep(0)
@@ -55,10 +55,10 @@ func (c *carrier) resumable(ctx context.Context, e job.Epoch) (bool, error) {
 
 // notRestarted says which checkpoint an error is about. No requeue follows a conflict, so that error also
 // says how another job finds the checkpoint.
-func (c *carrier) notRestarted(e job.Epoch, err error) error {
+func (c *resumer) notRestarted(err error) error {
 	hint := ""
 	if errors.Is(err, job.ErrConflict) || errors.As(err, &ledger.Refusal{}) {
 		hint = c.resumeHint()
 	}
-	return fmt.Errorf("restart from checkpoint %d in %s%s: %w", e, c.step.Dir, hint, err)
+	return fmt.Errorf("restart from checkpoint %d in %s%s: %w", c.epoch, c.step.Dir, hint, err)
 }

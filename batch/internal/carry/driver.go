@@ -21,15 +21,14 @@ import (
 // driver feeds package machine with the events of a running program, and carries out its actions.
 type driver struct {
 	*carrier
-	state     machine.State
-	saver     saver
-	follower  follower
-	exits     chan ended
-	removals  <-chan struct{}
-	status    unix.WaitStatus // of a program that has finished, after its findings
-	failure   error           // of the engine, or of --preflight
-	queueErr  error           // of the last Requeue
-	successor string
+	state    machine.State
+	saver    saver
+	queue    requeuer
+	follower follower
+	exits    chan ended
+	removals <-chan struct{}
+	status   unix.WaitStatus // of a program that has finished, after its findings
+	failure  error           // of the engine, or of --preflight
 }
 
 // ended is the result of a program.
@@ -41,7 +40,7 @@ type ended struct {
 // drive checkpoints the program and handles signals until the program or its run ends. early is a signal that
 // came before the program ran, or nil.
 func (c *carrier) drive(ctx context.Context, early os.Signal) (status unix.WaitStatus, err error) {
-	d := &driver{carrier: c, exits: make(chan ended, 1)}
+	d := &driver{carrier: c, queue: requeuer{carrier: c}, exits: make(chan ended, 1)}
 	d.state = machine.New(d.policy())
 	d.saver.carrier, d.saver.oomKills, d.saver.newest = c, host.OOMKills(), c.run().From
 	d.follower = follower{needed: c.rules.StopsGroup, say: c.Say}
@@ -59,7 +58,7 @@ func (c *carrier) drive(ctx context.Context, early os.Signal) (status unix.WaitS
 		err = errors.Join(err, c.program.Close(), c.images.Close())
 	}()
 	d.removals = c.backup.Watch(waiting)
-	d.allowRequeue(ctx)
+	d.queue.allowRequeue(ctx)
 	end, err := d.handle(ctx, machine.Started{})
 	for e := machine.Event(d.signal(early)); end == nil && err == nil; {
 		if end, err = d.handle(ctx, e); end == nil && err == nil {
@@ -204,7 +203,7 @@ func (d *driver) perform(ctx context.Context, a machine.Action) (machine.Event, 
 	case machine.PrepareNextRun:
 		d.prepareNextRun(ctx, a.Within)
 	case machine.Requeue:
-		return machine.Requeued{Result: d.requeue(ctx, a.OrSuccessor)}, nil
+		return machine.Requeued{Result: d.queue.requeue(ctx, a.OrSuccessor)}, nil
 	}
 	return nil, nil
 }

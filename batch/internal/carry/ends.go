@@ -98,10 +98,10 @@ func (d *driver) end(ctx context.Context, e machine.End) (unix.WaitStatus, error
 	case machine.Finished:
 		return d.status, nil
 	case machine.Continues:
-		if errors.Is(d.queueErr, system.ErrResubmit) {
-			d.tell("%v%s", d.queueErr, d.resumeHint())
-		} else if d.queueErr != nil {
-			d.tell("%v", d.queueErr)
+		if errors.Is(d.queue.err, system.ErrResubmit) {
+			d.tell("%v%s", d.queue.err, d.resumeHint())
+		} else if d.queue.err != nil {
+			d.tell("%v", d.queue.err)
 		}
 		return 0, system.ErrSaved
 	case machine.Discarded, machine.Unfit:
@@ -129,9 +129,9 @@ func (d *driver) end(ctx context.Context, e machine.End) (unix.WaitStatus, error
 	case machine.TooEarly:
 		return 0, errEarly
 	case machine.NotRequeued:
-		return 0, storedError{fmt.Errorf("the job is stored, and ends: %w%s", d.queueErr, d.resumeHint())}
+		return 0, storedError{fmt.Errorf("the job is stored, and ends: %w%s", d.queue.err, d.resumeHint())}
 	case machine.HandedOver:
-		return 0, storedError{fmt.Errorf("the job continues as job %s", d.successor)}
+		return 0, storedError{fmt.Errorf("the job continues as job %s", d.queue.successor)}
 	}
 	if errors.Is(d.failure, job.ErrConflict) && d.step.Ledger.Job.ID != "" {
 		d.Say("the job ends, and its checkpoint stays" + d.resumeHint())

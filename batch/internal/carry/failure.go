@@ -63,7 +63,7 @@ func (d *driver) keepFailed(ctx context.Context, status unix.WaitStatus) (bool, 
 
 // startsOver reports whether what is stored is of a program that is now to run from its beginning. A script
 // that has requeued itself may have been killed before it ended.
-func (c *carrier) startsOver() bool {
+func (c *starter) startsOver() bool {
 	return c.requeuedItself() || c.step.Record.Failure.Repeated(&c.step.Ledger.Job)
 }
 

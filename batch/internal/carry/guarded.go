@@ -21,7 +21,7 @@ func (c *carrier) holdTraps() (release func()) {
 }
 
 // newGuard returns nil unless the call belongs to a script that starts again in every run.
-func (c *carrier) newGuard() *rerun.Guard {
+func (c *starter) newGuard() *rerun.Guard {
 	if c.Shell == nil || c.Script != nil || c.step.Ledger.Job.ID == "" {
 		return nil
 	}

@@ -19,23 +19,23 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// inputConflicts lists the changed inputs that keep the program from resuming at epoch e. Of a job on several
+// inputConflicts lists the changed inputs that keep the program from resuming at the epoch. Of a job on several
 // nodes this one sees only the job's directories; its pods check the rest.
 //
 // Expected errors: image.ErrMismatch, when another node may do; *helper.MissingError; others, which the restart meets again.
-func (c *carrier) inputConflicts(ctx context.Context, e job.Epoch) (found []job.Conflict, err error) {
+func (c *resumer) inputConflicts(ctx context.Context) (found []job.Conflict, err error) {
 	r := &c.step.Record
-	if m := r.Marks[e]; c.OnConflict != job.ConflictKeep && !m.InputConsumed() && streams.InputChanged(ctx, &m, c.Stdio[0]) {
-		found = append(found, c.otherInput())
+	if m := r.Marks[c.epoch]; c.OnConflict != job.ConflictKeep && !m.InputConsumed() && streams.InputChanged(ctx, &m, c.Stdio[0]) {
+		found = append(found, otherInput(c.Stdio[0]))
 	}
-	if m := r.Marks[e]; c.OnConflict != job.ConflictKeep {
+	if m := r.Marks[c.epoch]; c.OnConflict != job.ConflictKeep {
 		found = append(found, streams.InheritedConflicts(ctx, &m, c.Inherited)...)
 	}
-	img, err := c.images.Summary(e, 0)
+	img, err := c.images.Summary(c.epoch, 0)
 	if err != nil {
 		return found, err
 	}
-	inputs := undo.Inputs{Files: r.Files, Epoch: e, Policy: r.FilePolicy(), OnConflict: c.OnConflict, OldPrograms: c.OldPrograms}
+	inputs := undo.Inputs{Files: r.Files, Epoch: c.epoch, Policy: r.FilePolicy(), OnConflict: c.OnConflict, OldPrograms: c.OldPrograms}
 	more, err := inputs.Conflicts(ctx, c.space.Moved.Apply(img.Manifest()))
 	if (c.Cluster || r.Cluster) && !errors.As(err, new(*helper.MissingError)) {
 		more, err = slices.DeleteFunc(more, func(f job.Conflict) bool { return !job.Within(f.Path, r.Files.Dirs) }), nil
@@ -43,8 +43,8 @@ func (c *carrier) inputConflicts(ctx context.Context, e job.Epoch) (found []job.
 	return append(found, more...), errors.Join(err, img.Close())
 }
 
-func (c *carrier) otherInput() job.Conflict {
-	path, _ := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", c.Stdio[0].Fd())) // for the message only
+func otherInput(stdin *os.File) job.Conflict {
+	path, _ := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", stdin.Fd())) // for the message only
 	return job.Conflict{Path: cmp.Or(path, "/dev/stdin"), What: "is not the standard input that the program was reading"}
 }
 
@@ -52,7 +52,7 @@ func (c *carrier) otherInput() job.Conflict {
 // those of the last run, which stored no checkpoint and whose files have been rolled back.
 //
 // Expected errors: Refusal; ctx's.
-func (c *carrier) checkStart(ctx context.Context, afresh bool) error {
+func (c *starter) checkStart(ctx context.Context, afresh bool) error {
 	r := &c.step.Record
 	files := startfiles.Identify(ctx, c.Program)
 	var input *ledger.InputFile
@@ -68,7 +68,7 @@ func (c *carrier) checkStart(ctx context.Context, afresh bool) error {
 		covered, _ := workspace.Cover(c.Program.Dir, c.Scope.Dirs...)
 		changed, notes := startfiles.Compare(ctx, before, covered.Dirs, c.Scope.Exempt)
 		if was := r.StartInput; was != nil && (input == nil || input.Size != was.Size || input.Sum != was.Sum) {
-			changed = append(changed, c.otherInput())
+			changed = append(changed, otherInput(c.Stdio[0]))
 		}
 		if len(changed)+len(notes) > 0 && ctx.Err() != nil { // they were not read to their end
 			return context.Cause(ctx)

@@ -40,7 +40,7 @@ type storedError struct{ error }
 func (storedError) ExitCode() int { return job.ExitCheckpoint }
 
 // checkLimits refuses a run beyond the limits, as the batch system may begin one by itself.
-func (c *carrier) checkLimits() error {
+func (c *starter) checkLimits() error {
 	if left, last := c.Limits.left(c.step.Record.Runs); (left > 0 && !last) || c.step.Record.Late != nil {
 		return nil
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 // passOn gives the script the remaining output of a program that ended while the script was lost.
-func (c *carrier) passOn(ctx context.Context) error {
+func (c *starter) passOn(ctx context.Context) error {
 	from, err := c.step.NewestMark()
 	if err != nil {
 		return err

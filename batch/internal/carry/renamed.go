@@ -16,7 +16,7 @@ import (
 // removes the old one instead.
 //
 // Expected errors: Refusal; those of the file system.
-func (c *carrier) checkRenamed(ctx context.Context) error {
+func (c *starter) checkRenamed(ctx context.Context) error {
 	s := c.step
 	s.Record.DirID, s.Record.Stored = host.DirID(c.Program.Dir), s.Dir
 	if c.Name != "" || len(s.Record.Runs) > 0 {

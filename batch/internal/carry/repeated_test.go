@@ -19,7 +19,7 @@ func TestAppendedOutputWithoutACheckpoint(t *testing.T) {
 		start := func() *carrier {
 			c := j.claim("a")
 			c.Program = job.Program{Dir: filepath.Join(j.dir, "none"), Env: []string{"TMPDIR=" + j.dir}}
-			formattest.Must(t, c.startNew(t.Context(), false))
+			formattest.Must(t, (&starter{carrier: c}).startNew(t.Context(), false))
 			return c
 		}
 		first := start()
@@ -44,7 +44,7 @@ func TestRepeatedStandardErrorIsAFinding(t *testing.T) {
 	j.run(os.O_APPEND, a, b)
 	a = j.claim("a")
 	a.Stdio[1], a.step.Record.Marks = a.Stdio[0], map[job.Epoch]ledger.Mark{1: *at}
-	formattest.Must(t, a.restart(t.Context(), 1))
+	formattest.Must(t, (&resumer{carrier: a, epoch: 1}).restart(t.Context()))
 	if got := a.verdict(0).ExitStatus(); got != job.ExitInternal {
 		t.Errorf("exit status %d", got)
 	}

@@ -30,13 +30,20 @@ func (d *driver) prepareNextRun(ctx context.Context, within time.Duration) {
 	d.packSandbox()
 }
 
+// requeuer gets the job its next run from the batch system.
+type requeuer struct {
+	*carrier
+	err       error  // of the last request
+	successor string // the id of the job that was submitted instead
+}
+
 // requeue asks for another run of the job.
-func (d *driver) requeue(ctx context.Context, orSuccessor bool) machine.RequeueResult {
-	if d.step.Ledger.Stopped() { // another run would end alike
+func (q *requeuer) requeue(ctx context.Context, orSuccessor bool) machine.RequeueResult {
+	if q.step.Ledger.Stopped() { // another run would end alike
 		return machine.Granted
 	}
-	before, err := d.queueErr, d.System.Requeue(ctx, false)
-	switch d.queueErr = err; {
+	before, err := q.err, q.System.Requeue(ctx, false)
+	switch q.err = err; {
 	case err == nil, errors.Is(err, system.ErrNoJob), errors.Is(err, system.ErrNoRequeue), errors.Is(err, system.ErrResubmit):
 		return machine.Granted
 	case errors.Is(err, system.ErrCancelled):
@@ -46,18 +53,18 @@ func (d *driver) requeue(ctx context.Context, orSuccessor bool) machine.RequeueR
 	if errors.Is(err, system.ErrRequeueDisabled) {
 		result = machine.Refused
 	}
-	if result == machine.Refused && d.Successor != nil {
+	if result == machine.Refused && q.Successor != nil {
 		if !orSuccessor {
 			return result
 		}
-		if d.successor, err = d.Successor(ctx); err == nil {
+		if q.successor, err = q.Successor(ctx); err == nil {
 			return machine.SuccessorSubmitted
 		}
-		d.Successor, before = nil, nil // it may have been submitted all the same
-		d.Say("cannot submit a job that continues this one: " + err.Error())
+		q.Successor, before = nil, nil // it may have been submitted all the same
+		q.Say("cannot submit a job that continues this one: " + err.Error())
 	}
 	if before == nil {
-		d.Say(fmt.Sprintf("the program is stored in %s, and the job is not run again: %v%s", d.step.Dir, d.queueErr, d.resumeHint()))
+		q.Say(fmt.Sprintf("the program is stored in %s, and the job is not run again: %v%s", q.step.Dir, q.err, q.resumeHint()))
 	}
 	return result
 }
@@ -105,7 +112,7 @@ func (c *carrier) elsewhere(ctx context.Context, err error) error {
 }
 
 // keepShape has the next runs ask for the shape in which the program started, and returns that of this run.
-func (c *carrier) keepShape() system.Shape {
+func (c *starter) keepShape() system.Shape {
 	s, ok := c.System.(*system.Slurm)
 	if !ok {
 		return system.Shape{}
@@ -122,14 +129,14 @@ func (c *carrier) keepShape() system.Shape {
 }
 
 // allowRequeue does what the batch system needs while the job runs, to run it again.
-func (d *driver) allowRequeue(ctx context.Context) {
-	if err := d.System.Prepare(ctx); err != nil && d.Successor != nil {
-		d.tell("if the job cannot be requeued at its time limit, it continues as a new job: %v", err)
+func (q *requeuer) allowRequeue(ctx context.Context) {
+	if err := q.System.Prepare(ctx); err != nil && q.Successor != nil {
+		q.tell("if the job cannot be requeued at its time limit, it continues as a new job: %v", err)
 	} else if err != nil {
-		d.step.Record.NotRequeued = err.Error()
-		d.Say("the job may not be run again when its time is over: " + err.Error())
+		q.step.Record.NotRequeued = err.Error()
+		q.Say("the job may not be run again when its time is over: " + err.Error())
 	}
-	if s, ok := d.System.(*system.Slurm); ok && s.OverrodeNoRequeue() {
-		d.Say("--no-requeue is overridden, as the job continues by a requeue; --lam-max-runs=1 ends it after one run")
+	if s, ok := q.System.(*system.Slurm); ok && s.OverrodeNoRequeue() {
+		q.Say("--no-requeue is overridden, as the job continues by a requeue; --lam-max-runs=1 ends it after one run")
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/system"
@@ -34,15 +32,12 @@ func (c *carrier) adoptRules() error {
 	return c.openSandbox()
 }
 
-// endsRun reports whether the canary is to die of s, as it does of SIGTERM.
-func (c *carrier) endsRun(s unix.Signal) bool { return c.rules.Apply() && c.System.Warns(s) }
-
 // checkSuccessor keeps a successor from starting its script again over the results, if the checkpoints are gone.
-func (cfg *Config) checkSuccessor(j system.Job) error {
-	if !j.Successor || cfg.Script == nil || !cfg.Script.IsJob() {
+func (c *starter) checkSuccessor(j system.Job) error {
+	if !j.Successor || c.Script == nil || !c.Script.IsJob() {
 		return nil
 	}
-	if _, err := os.Stat(filepath.Join(cfg.Dir, j.ID, ledger.CallsName)); err != nil {
+	if _, err := os.Stat(filepath.Join(c.Dir, j.ID, ledger.CallsName)); err != nil {
 		return system.Unsuitable{Err: fmt.Errorf("cannot continue %s: it has ended, or this node does not see its checkpoints (choose a shared --lam-dir): %w", j.ID, err)}
 	}
 	return nil

@@ -32,7 +32,7 @@ func (c *carrier) openSandbox() error {
 
 // packStart writes the archive of a program that is about to start, if an eviction would carry its files into the
 // next run with or without a checkpoint.
-func (c *carrier) packStart() error {
+func (c *starter) packStart() error {
 	s := c.rules.Sandbox
 	if s == nil || !s.TravelsOnEviction() {
 		return nil

@@ -37,7 +37,7 @@ func (c *carrier) requeuedItself() bool {
 }
 
 // installScript prepares this run of a Script.
-func (c *carrier) installScript(ctx context.Context) (err error) {
+func (c *starter) installScript(ctx context.Context) (err error) {
 	if c.Script == nil {
 		return nil
 	}
@@ -54,7 +54,7 @@ func (c *carrier) installScript(ctx context.Context) (err error) {
 }
 
 // configureSteps adds the variables that the srun of a Script needs.
-func (c *carrier) configureSteps(ctx context.Context) {
+func (c *starter) configureSteps(ctx context.Context) {
 	slurm, ok := c.System.(*system.Slurm)
 	if c.Script == nil || !ok {
 		return

@@ -23,26 +23,24 @@ type scriptSignals struct {
 	boundaries <-chan struct{} // as in Script
 }
 
-// watchSignals starts the processes of scriptSignals, if the program is a Script or Rules apply.
-func (c *carrier) watchSignals(ctx context.Context) (stop func(), err error) {
-	if c.Script == nil && !c.rules.Apply() {
-		return func() {}, nil
-	}
-	if c.watched.canary, err = startCanary(ctx, c.endsRun); err != nil {
+// start starts the canary, and the relay of signals for steps.
+func (w *scriptSignals) start(ctx context.Context, sys system.System, rules system.Rules) (stop func(), err error) {
+	endsRun := func(s unix.Signal) bool { return rules.Apply() && sys.Warns(s) } // the canary dies of these, as of SIGTERM
+	if w.canary, err = startCanary(ctx, endsRun); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
-	c.watched.queue = make(chan os.Signal, 16)
+	w.queue = make(chan os.Signal, 16)
 	go func() {
 		defer close(done)
-		if slurm, ok := c.System.(*system.Slurm); ok {
-			slurm.RelayStepSignals(ctx, c.watched.queue)
+		if slurm, ok := sys.(*system.Slurm); ok {
+			slurm.RelayStepSignals(ctx, w.queue)
 		}
 	}()
 	return func() {
 		cancel()
-		c.watched.canary.stop()
+		w.canary.stop()
 		<-done
 	}, nil
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // keepStart is Around.Covered: the next run can roll the files back, if this one stores no checkpoint.
-func (c *carrier) keepStart(ctx context.Context, policy job.FilePolicy, files journal.Config) error {
+func (c *starter) keepStart(ctx context.Context, policy job.FilePolicy, files journal.Config) error {
 	c.step.Record.Policy, c.step.Record.Files = policy, files
 	if len(files.Dirs) > 0 {
 		_ = journal.KeepStart(ctx, files) //nolint:errcheck // the first checkpoint, or the next run, reports a missing journal
@@ -25,12 +25,12 @@ func (c *carrier) keepStart(ctx context.Context, policy job.FilePolicy, files jo
 		host.GitIgnore(dir)
 	}
 	c.streams.Declare(0)
-	defer evidence{c}.sign(places) // once the record is saved
+	defer c.evidence().sign(places) // once the record is saved
 	return errors.Join(c.guard.LogWrites(ctx, files), c.step.Save())
 }
 
 // rollBackToStart undoes what a run without a checkpoint has done to the files, if there was one.
-func (c *carrier) rollBackToStart(ctx context.Context) error {
+func (c *starter) rollBackToStart(ctx context.Context) error {
 	r := &c.step.Record
 	if policy := r.FilePolicy(); policy != job.FilesUndo {
 		c.report([]job.Note{job.Unjournaled(policy, 0)})
@@ -57,7 +57,7 @@ func (c *carrier) rollBackToStart(ctx context.Context) error {
 }
 
 // startNew starts the program from the beginning; with afresh, on the files as they are.
-func (c *carrier) startNew(ctx context.Context, afresh bool) error {
+func (c *starter) startNew(ctx context.Context, afresh bool) error {
 	if afresh {
 		clear(c.step.Record.ReaderLogs) // they keep the earlier output, which does not come again
 	}

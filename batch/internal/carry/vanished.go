@@ -42,25 +42,31 @@ func refuseVanished(dir string) error {
 }
 
 // checkInherited refuses a job that was submitted to continue a ledger that is gone.
-func (cfg *Config) checkInherited(j system.Job) error {
-	if err := cfg.checkSuccessor(j); err != nil {
+func (c *starter) checkInherited(j system.Job) error {
+	if err := c.checkSuccessor(j); err != nil {
 		return err
 	}
-	if j.Heir == "" || cfg.JobList == nil || cfg.Afresh || system.RulesOf(cfg.System).HasSandbox() {
+	if j.Heir == "" || c.JobList == nil || c.Afresh || system.RulesOf(c.System).HasSandbox() {
 		return nil
 	}
-	dir := filepath.Join(cfg.Dir, j.ID)
-	if ledger.HasSteps(dir) || !j.Chained && ledger.HasSteps(filepath.Join(cfg.Dir, j.Heir)) || !cfg.JobList.Unfinished(j, dir) {
+	dir := filepath.Join(c.Dir, j.ID)
+	if ledger.HasSteps(dir) || !j.Chained && ledger.HasSteps(filepath.Join(c.Dir, j.Heir)) || !c.JobList.Unfinished(j, dir) {
 		return nil
 	}
 	return refuseVanished(dir)
 }
 
 // evidence leaves and reads the traces that a step has outside of its ledger.
-type evidence struct{ *carrier }
+type evidence struct {
+	step    *ledger.Step
+	jobs    JobList // may be nil
+	workDir string  // of the program
+}
+
+func (c *starter) evidence() evidence { return evidence{c.step, c.JobList, c.Program.Dir} }
 
 // checkVanished refuses a step whose record or images are gone. With Afresh it prepares a new start instead.
-func (c evidence) checkVanished(ctx context.Context) error {
+func (c *starter) checkVanished(ctx context.Context) error {
 	s, r := c.step, &c.step.Record
 	if r.Status != nil || r.Late != nil || c.rules.HasSandbox() {
 		return nil
@@ -68,8 +74,8 @@ func (c evidence) checkVanished(ctx context.Context) error {
 	var orphans []journal.Config
 	recorded, lost := host.HasBytes(s.RecordFile()), s.LostImages()
 	if !recorded {
-		orphans = c.findJournals()
-		lost = len(orphans) > 0 || c.JobList != nil && (c.JobList.Began(s) || s.Ledger.Job.ID == "" && c.JobList.Signed(c.signature()))
+		orphans = c.evidence().findJournals()
+		lost = len(orphans) > 0 || c.JobList != nil && (c.JobList.Began(s) || s.Ledger.Job.ID == "" && c.JobList.Signed(c.evidence().signature()))
 	}
 	switch {
 	case !lost:
@@ -95,37 +101,37 @@ func (c evidence) checkVanished(ctx context.Context) error {
 
 // signature names the file by which a journal says whose it is. Journals lie beside the working directory, so they
 // outlast its tidying, and show the earlier run also without a list of jobs.
-func (c evidence) signature() string {
-	j := &c.step.Ledger.Job
+func (e evidence) signature() string {
+	j := &e.step.Ledger.Job
 	owner := j.Identity.Origin
 	if j.ID == "" || j.Named {
-		owner = host.DirID(c.Program.Dir) // a new directory has no old files
+		owner = host.DirID(e.workDir) // a new directory has no old files
 	} else if owner == "" && j.Identity.Kind != system.KindSlurm {
 		owner = j.Identity.Submitted
 	}
-	return fmt.Sprintf(".step-%.8x", sha256.Sum256([]byte(system.PlainName(c.step.Ledger.Dir)+"/"+c.step.Name+"\x00"+owner)))
+	return fmt.Sprintf(".step-%.8x", sha256.Sum256([]byte(system.PlainName(e.step.Ledger.Dir)+"/"+e.step.Name+"\x00"+owner)))
 }
 
 // sign leaves the signature outside of the ledger, once the step has a record.
-func (c evidence) sign(places []string) {
-	if c.JobList != nil && c.step.Ledger.Job.ID == "" {
-		c.step.Record.Signature = c.JobList.Sign(c.signature())
+func (e evidence) sign(places []string) {
+	if e.jobs != nil && e.step.Ledger.Job.ID == "" {
+		e.step.Record.Signature = e.jobs.Sign(e.signature())
 	}
 	for _, dir := range places {
-		_ = os.WriteFile(filepath.Join(dir, c.signature()), nil, 0o600) // the list of jobs remembers the step, too
+		_ = os.WriteFile(filepath.Join(dir, e.signature()), nil, 0o600) // the list of jobs remembers the step, too
 	}
 }
 
 // findJournals returns the journals that earlier runs of the step have signed.
-func (c evidence) findJournals() (found []journal.Config) {
-	if c.step.Ledger.Job.First {
+func (e evidence) findJournals() (found []journal.Config) {
+	if e.step.Ledger.Job.First {
 		return nil
 	}
-	work := host.Resolved(c.Program.Dir)
+	work := host.Resolved(e.workDir)
 	for _, dir := range []string{filepath.Dir(work), work} {
 		places, _ := fs.Glob(os.DirFS(dir), journal.PlacePrefix+"*") // it is well-formed
 		for _, place := range places {
-			if _, err := os.Lstat(filepath.Join(dir, place, c.signature())); err == nil {
+			if _, err := os.Lstat(filepath.Join(dir, place, e.signature())); err == nil {
 				found = append(found, journal.Config{Dirs: []string{work}, Key: strings.TrimPrefix(place, journal.PlacePrefix)})
 			}
 		}

@@ -136,7 +136,7 @@ func TestLogOfAProgramThatStartsAfresh(t *testing.T) {
 		j.run(os.O_TRUNC, a)
 		a = j.claim("a")
 		a.Program = job.Program{Dir: filepath.Join(j.dir, "none"), Env: []string{"TMPDIR=" + j.dir}}
-		formattest.Must(t, a.startNew(t.Context(), true))
+		formattest.Must(t, (&starter{carrier: a}).startNew(t.Context(), true))
 		if j.want(want, ""); (a.verdict(0) != 0) != shared {
 			t.Errorf("shared %v: findings %v", shared, a.step.Record.Findings)
 		}
@@ -159,7 +159,7 @@ func TestResumingRepeatsLines(t *testing.T) {
 		a := j.claim("a")
 		a.step.Record.Runs = c.runs
 		a.step.Record.Marks = map[job.Epoch]ledger.Mark{1: {Last: true, Repeats: c.repeats, Outputs: map[string]int64{j.path: 2}}}
-		formattest.Must(t, a.restart(t.Context(), 1))
+		formattest.Must(t, (&resumer{carrier: a, epoch: 1}).restart(t.Context()))
 		if got := a.verdict(0).ExitStatus(); got != c.status {
 			t.Errorf("%s: exit status %d, want %d", name, got, c.status)
 		}

@@ -49,10 +49,6 @@ func TestSizes(t *testing.T) {
 // TestMethods bounds the methods of a type, as countMethods counts them. The numbers of larger types may only fall.
 func TestMethods(t *testing.T) {
 	larger := map[string]int{
-		"batch/internal/carry.carrier":        66,
-		"batch/internal/carry.driver":         89,
-		"batch/internal/carry.evidence":       70,
-		"batch/internal/carry.saver":          74,
 		"batch/internal/rerun/replay.History": 69,
 		"bench.speed":                         83,
 		"cmd/lam/internal/cli.App":            97,
