@@ -51,8 +51,6 @@ func TestMethods(t *testing.T) {
 	larger := map[string]int{
 		"batch/internal/rerun/replay.History": 69,
 		"bench.speed":                         83,
-		"cmd/lam/internal/cli.App":            97,
-		"cmd/lam/internal/cli.privateCluster": 63,
 		"internal/proc.Frozen":                202,
 		"internal/state/fdkind.Inventory":     65,
 		"journal.Journal":                     114,

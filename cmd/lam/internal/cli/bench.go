@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -87,7 +88,7 @@ func newBench(a *App) *cobra.Command {
 	f.StringVar(&e.with.Fail, "fail-with", "", "`COMMAND` that powers off host $NODE")
 	f.StringVar(&e.with.Revive, "revive-with", "", "`COMMAND` that returns when host $NODE has rejoined")
 	f.StringVar(&e.with.Reboot, "reboot-with", "", "`COMMAND` that halts the cluster and boots it again")
-	cmd.AddCommand(newBenchCompare(a), newBenchReport(a), newBenchStory(a), newBenchScale(a), newBenchFabric(a))
+	cmd.AddCommand(newBenchCompare(a.printer()), newBenchReport(a.printer()), newBenchStory(a.printer()), newBenchScale(a), newBenchFabric(a))
 	return cmd
 }
 
@@ -176,7 +177,7 @@ func (e *evaluation) run(ctx context.Context) error {
 	if m := bench.ThisMachine(); m.Busy() {
 		e.app.Note("this machine is not quiet (load %.2f); what else runs on it will be in the figures", m.Load)
 	}
-	line := newProgressLine(e.app)
+	line := newProgressLine(e.app.Stderr)
 	e.plan.Tell = func(p eval.Progress) { line.show(progressText(p)) }
 	r, failed := e.plan.Run(ctx)
 	line.end()
@@ -189,7 +190,7 @@ func (e *evaluation) run(ctx context.Context) error {
 	if err := r.Write(filepath.Join(e.out, resultFile)); err != nil {
 		return errors.Join(failed, err)
 	}
-	if err := e.app.showEvaluation(r, e.out); err != nil {
+	if err := e.app.printer().showEvaluation(r, e.out); err != nil {
 		return errors.Join(failed, err)
 	}
 	return benchExit(ctx, failed)
@@ -224,33 +225,33 @@ func progressText(p eval.Progress) string {
 // progressLine says on stderr what is going on: on a terminal in one line that changes,
 // elsewhere line by line.
 type progressLine struct {
-	app          *App
+	to           io.Writer
 	before, stop string
 }
 
-func newProgressLine(a *App) progressLine {
-	if f, ok := a.Stderr.(*os.File); ok && cmdline.IsTerminal(f) && os.Getenv("TERM") != "dumb" {
-		return progressLine{app: a, before: "\r\x1b[K"}
+func newProgressLine(stderr io.Writer) progressLine {
+	if f, ok := stderr.(*os.File); ok && cmdline.IsTerminal(f) && os.Getenv("TERM") != "dumb" {
+		return progressLine{to: stderr, before: "\r\x1b[K"}
 	}
-	return progressLine{app: a, stop: "\n"}
+	return progressLine{to: stderr, stop: "\n"}
 }
 
-func (l progressLine) show(text string) { _, _ = fmt.Fprint(l.app.Stderr, l.before, text, l.stop) }
-func (l progressLine) end()             { _, _ = fmt.Fprint(l.app.Stderr, l.before) }
+func (l progressLine) show(text string) { _, _ = fmt.Fprint(l.to, l.before, text, l.stop) }
+func (l progressLine) end()             { _, _ = fmt.Fprint(l.to, l.before) }
 
 // showEvaluation writes the report to dir and prints the main figures.
-func (a *App) showEvaluation(r eval.Result, dir string) error {
+func (out printer) showEvaluation(r eval.Result, dir string) error {
 	if err := report.Write(dir, r); err != nil {
 		return err
 	}
 	t := report.Summary(r)
-	if err := a.Emit(r, t[0], t[1:]); err != nil {
+	if err := out.Emit(r, t[0], t[1:]); err != nil {
 		return err
 	}
 	for _, why := range report.Missing(r) {
-		a.Note("not measured: %s", why)
+		out.Note("not measured: %s", why)
 	}
-	a.Note("the report is %s", filepath.Join(dir, report.HTML))
+	out.Note("the report is %s", filepath.Join(dir, report.HTML))
 	return nil
 }
 
@@ -265,7 +266,7 @@ func readEvaluation(path string) (r eval.Result, dir string, err error) {
 	return r, filepath.Dir(path), nil
 }
 
-func newBenchReport(a *App) *cobra.Command {
+func newBenchReport(p printer) *cobra.Command {
 	var out string
 	cmd := &cobra.Command{
 		Use:   "report RESULT",
@@ -281,7 +282,7 @@ func newBenchReport(a *App) *cobra.Command {
 			if err := os.MkdirAll(dir, 0o755); err != nil {
 				return cmdline.Usage("--out: %w", err)
 			}
-			return a.showEvaluation(r, dir)
+			return p.showEvaluation(r, dir)
 		},
 	}
 	cmd.Flags().StringVar(&out, "out", "", "directory for the report (default: that of RESULT)")

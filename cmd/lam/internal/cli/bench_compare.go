@@ -10,7 +10,7 @@ import (
 	"github.com/lampause/lampause/internal/cmdline"
 )
 
-func newBenchCompare(a *App) *cobra.Command {
+func newBenchCompare(p printer) *cobra.Command {
 	return &cobra.Command{
 		Use:   "compare A B",
 		Short: "Say what changed between two evaluations, beyond the noise",
@@ -27,20 +27,20 @@ explains. With -o wide all figures are listed. More rounds find smaller changes.
 			if err != nil {
 				return err
 			}
-			return a.showComparison(eval.Compare(before, after))
+			return p.showComparison(eval.Compare(before, after))
 		},
 	}
 }
 
-func (a *App) showComparison(c eval.Comparison) error {
+func (out printer) showComparison(c eval.Comparison) error {
 	for _, note := range c.Notes {
-		a.Note("%s", note)
+		out.Note("%s", note)
 	}
 	if len(c.Changes) == 0 {
 		return cmdline.Usage("the two have no figure that can be compared")
 	}
-	if a.Format == cmdline.FormatJSON {
-		return a.EmitJSON(c)
+	if out.Format == cmdline.FormatJSON {
+		return out.EmitJSON(c)
 	}
 	var rows [][]string
 	beyond := 0
@@ -50,7 +50,7 @@ func (a *App) showComparison(c eval.Comparison) error {
 			if beyond, verdict = beyond+1, "worse"; x.After < x.Before {
 				verdict = "better"
 			}
-		} else if a.Format != cmdline.FormatWide {
+		} else if out.Format != cmdline.FormatWide {
 			continue
 		}
 		percent := ""
@@ -60,10 +60,10 @@ func (a *App) showComparison(c eval.Comparison) error {
 		rows = append(rows, []string{x.Case, x.What, report.Number(x.Before), report.Number(x.After), x.Unit, percent, fmt.Sprintf("%.2g", x.P), verdict})
 	}
 	if len(rows) > 0 {
-		if err := a.EmitTable([]string{"CASE", "FIGURE", "A", "B", "UNIT", "CHANGE", "P", "VERDICT"}, rows); err != nil {
+		if err := out.EmitTable([]string{"CASE", "FIGURE", "A", "B", "UNIT", "CHANGE", "P", "VERDICT"}, rows); err != nil {
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(a.Stdout, "%d of %d figures changed beyond the noise\n", beyond, len(c.Changes))
+	_, err := fmt.Fprintf(out.Stdout, "%d of %d figures changed beyond the noise\n", beyond, len(c.Changes))
 	return err
 }

@@ -67,27 +67,27 @@ func (e *evaluation) runFabric(ctx context.Context, nodes int) error {
 		return err
 	}
 	p.MPI = bench.OpenMPI("").WithCompiler(cmp.Or(e.mpi, os.Getenv("MPICC"), "mpicc"))
-	line := newProgressLine(e.app)
+	line := newProgressLine(e.app.Stderr)
 	p.Tell = func(p eval.Progress) { line.show(progressText(p)) }
 	r, err := p.Fabric(ctx, nodes)
 	line.end()
 	if err != nil {
 		return benchExit(ctx, err)
 	}
-	return e.app.showFabric(r)
+	return e.app.printer().showFabric(r)
 }
 
-func (a *App) showFabric(r eval.FabricResult) error {
+func (out printer) showFabric(r eval.FabricResult) error {
 	median := func(s bench.Sample, unit string) string { return report.Number(s.Median) + " " + unit }
 	var rows [][]string
 	for _, w := range r.Wires {
 		if w.Fabric == job.FabricRDMA && w.Carried != "verbs" {
-			a.Note("these are not figures of RDMA: %s", cmp.Or(w.Warning, "see lam doctor"))
+			out.Note("these are not figures of RDMA: %s", cmp.Or(w.Warning, "see lam doctor"))
 		}
 		rows = append(rows, []string{
 			w.Fabric, w.Carried, median(w.ShortUS, "us"), median(w.LongUS, "us"),
 			strconv.Itoa(r.Ranks), median(w.ExchangeMS, "ms"), median(w.ReconnectMS, "ms"),
 		})
 	}
-	return a.Emit(r, []string{"FABRIC", "CARRIED BY", "8 B", "1 MB", "RANKS", "EXCHANGE", "RECONNECT"}, rows)
+	return out.Emit(r, []string{"FABRIC", "CARRIED BY", "8 B", "1 MB", "RANKS", "EXCHANGE", "RECONNECT"}, rows)
 }

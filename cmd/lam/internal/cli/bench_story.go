@@ -27,34 +27,42 @@ results differ.
 PROGRAM must be deterministic, and should run for half a minute or more. It runs in empty
 directories, so name its input by absolute paths.`
 
-func newBenchStory(a *App) *cobra.Command {
-	var o story.Options
-	var from string
+// storyCommand is lam bench story, with its flags.
+type storyCommand struct {
+	out     printer
+	options story.Options
+	from    string
+}
+
+func newBenchStory(p printer) *cobra.Command {
+	c := &storyCommand{out: p}
 	cmd := &cobra.Command{
 		Use:   "story [flags] [--result FILE -- PROGRAM [ARGUMENT]...]",
 		Short: "Draw one job's life under lampause and with plain requeue",
 		Long:  benchStoryLong,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 0 && (cmd.ArgsLenAtDash() != 0 || from != "" || cmd.Flags().Changed("kernel")) {
-				return cmdline.Usage("unexpected argument %q: a program comes after --, and not with --from or --kernel", args[0])
-			}
-			if from != "" {
-				return a.redrawStory(from, o.Out, cmd.Flags().Changed("out"))
-			}
-			o.Command = args
-			return a.tellStory(cmd.Context(), o)
-		},
+		RunE:  c.run,
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.Kernel, "kernel", "cg.B", "NAS program and class: one of "+bench.Kernels+", with S W A B C")
-	f.StringVar(&o.Result, "result", "", "the `file` that PROGRAM writes in its working directory")
-	f.StringVar(&o.Title, "title", "", "what the figure calls the program (default: its name)")
-	f.IntVar(&o.Ranks, "ranks", 0, "number of ranks, each on a node (default: a power of two up to the cores, at most 4)")
-	f.IntVar(&o.Pairs, "runs", 3, "undisturbed runs of each kind, to measure the overhead")
-	f.DurationVar(&o.Interval, "ckpt-interval", 0, "time between checkpoints (default: a tenth of the undisturbed run)")
-	f.StringVar(&o.Out, "out", "story", "`directory` for the figure, its data and the results")
-	f.StringVar(&from, "from", "", "run nothing: draw this story.json `file` again, beside it or in --out")
+	f.StringVar(&c.options.Kernel, "kernel", "cg.B", "NAS program and class: one of "+bench.Kernels+", with S W A B C")
+	f.StringVar(&c.options.Result, "result", "", "the `file` that PROGRAM writes in its working directory")
+	f.StringVar(&c.options.Title, "title", "", "what the figure calls the program (default: its name)")
+	f.IntVar(&c.options.Ranks, "ranks", 0, "number of ranks, each on a node (default: a power of two up to the cores, at most 4)")
+	f.IntVar(&c.options.Pairs, "runs", 3, "undisturbed runs of each kind, to measure the overhead")
+	f.DurationVar(&c.options.Interval, "ckpt-interval", 0, "time between checkpoints (default: a tenth of the undisturbed run)")
+	f.StringVar(&c.options.Out, "out", "story", "`directory` for the figure, its data and the results")
+	f.StringVar(&c.from, "from", "", "run nothing: draw this story.json `file` again, beside it or in --out")
 	return cmd
+}
+
+func (c *storyCommand) run(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 && (cmd.ArgsLenAtDash() != 0 || c.from != "" || cmd.Flags().Changed("kernel")) {
+		return cmdline.Usage("unexpected argument %q: a program comes after --, and not with --from or --kernel", args[0])
+	}
+	if c.from != "" {
+		return c.redrawStory(cmd.Flags().Changed("out"))
+	}
+	c.options.Command = args
+	return c.tellStory(cmd.Context())
 }
 
 // checkStory refuses options with which the story would fail late, or show nothing.
@@ -76,8 +84,8 @@ func checkStory(o story.Options, cores int) error {
 	return nil
 }
 
-func (a *App) tellStory(ctx context.Context, o story.Options) (err error) {
-	cores := runtime.NumCPU()
+func (c *storyCommand) tellStory(ctx context.Context) (err error) {
+	o, cores := c.options, runtime.NumCPU()
 	if o.Ranks == 0 {
 		o.Ranks = 1 << (bits.Len(uint(min(cores, 4))) - 1)
 	}
@@ -95,7 +103,7 @@ func (a *App) tellStory(ctx context.Context, o story.Options) (err error) {
 	}
 	began := time.Now()
 	o.Say = func(format string, args ...any) {
-		_, _ = fmt.Fprintf(a.Stderr, "%6.1fs  %s\n", time.Since(began).Seconds(), fmt.Sprintf(format, args...)) // only progress
+		_, _ = fmt.Fprintf(c.out.Stderr, "%6.1fs  %s\n", time.Since(began).Seconds(), fmt.Sprintf(format, args...)) // only progress
 	}
 	s, err := story.Tell(ctx, o)
 	if err != nil {
@@ -108,37 +116,38 @@ func (a *App) tellStory(ctx context.Context, o story.Options) (err error) {
 	if err := s.Save(filepath.Join(o.Out, story.StoryFile)); err != nil {
 		return fmt.Errorf("save the story: %w", err)
 	}
-	return a.drawStory(s, o.Out)
+	return c.drawStory(s, o.Out)
 }
 
-func (a *App) redrawStory(from, out string, elsewhere bool) error {
-	s, err := story.Load(from)
+func (c *storyCommand) redrawStory(elsewhere bool) error {
+	out := c.options.Out
+	s, err := story.Load(c.from)
 	if err != nil {
 		return cmdline.WithExit(job.ExitUsage, err)
 	}
 	if !elsewhere {
-		out = filepath.Dir(from)
+		out = filepath.Dir(c.from)
 	}
 	if err := os.MkdirAll(out, 0o777); err != nil {
 		return cmdline.Usage("%v; choose another directory with --out", err)
 	}
-	return a.drawStory(s, out)
+	return c.drawStory(s, out)
 }
 
 // drawStory writes the figure and prints what it shows. It fails when the results differ.
-func (a *App) drawStory(s story.Story, dir string) error {
+func (c *storyCommand) drawStory(s story.Story, dir string) error {
 	figure := filepath.Join(dir, story.FigureFile)
 	err := os.WriteFile(figure, s.SVG(), 0o666)
 	if err != nil {
 		return fmt.Errorf("save the figure: %w", err)
 	}
-	if a.Format == cmdline.FormatJSON {
-		err = a.EmitJSON(s)
+	if c.out.Format == cmdline.FormatJSON {
+		err = c.out.EmitJSON(s)
 	} else {
-		err = a.Say("%s\n  figure         %s", s.Summary(), figure)
+		err = c.out.Say("%s\n  figure         %s", s.Summary(), figure)
 	}
 	if !s.Complete() {
-		a.Note("the job ended before all events had come, and the figure shows those that did; take a longer program, or a quieter machine")
+		c.out.Note("the job ended before all events had come, and the figure shows those that did; take a longer program, or a quieter machine")
 	}
 	switch {
 	case s.Result.Equal:

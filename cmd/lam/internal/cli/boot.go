@@ -48,94 +48,102 @@ Networks:
   host     chosen where network namespaces are forbidden: ranks use the hosts' own
            network`
 
+// bootCommand is lam boot, with its flags.
+type bootCommand struct {
+	app                                           *App
+	nodes, spares, slots, mtu                     int
+	subnet, daemon, network, fence, metrics, pods string
+	wait, orphan                                  time.Duration
+	on                                            hostFlags
+	health                                        healthFlags
+}
+
 func newBoot(a *App) *cobra.Command {
-	var nodes, spares, slots, mtu int
-	var subnet, daemon, network, fence, metrics, pods string
-	var wait, orphan time.Duration
-	var on hostFlags
-	var health healthFlags
+	b := &bootCommand{app: a}
 	cmd := &cobra.Command{
 		Use:     "boot {--hostfile FILE | -H HOST,... | --local N} [--spares S]",
 		Short:   "Start a cluster",
 		Long:    bootLong,
 		Example: "  lam boot -H h1,h2,h3,h4 --spares 1\n  lam boot --local 4 --spares 1",
 		Args:    exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			podRange, err := a.PodRange(pods)
-			if err != nil {
-				return err
-			}
-			check, err := health.daemonArgs(cmd.Flags())
-			if err != nil {
-				return err
-			}
-			here, others := cmd.Flags().Changed("local"), on.given()
-			switch {
-			case here && others:
-				return cmdline.Usage("--local is a cluster on this machine, --hostfile and -H name others: choose one")
-			case others:
-				o, err := a.hostOptions(on)
-				if err != nil {
-					return err
-				}
-				o.Spares, o.Slots, o.Wait, o.Daemon = spares, slots, wait, strings.Fields(daemon)
-				o.Network, o.Daemon = network, slices.Concat(o.Daemon, cmdline.PodRangeArgs(podRange), check)
-				return a.bootHosts(cmd, o, metrics)
-			case fence != "" || orphan != 0 || metrics != "":
-				return cmdline.Usage("--fence-with, --orphan and --metrics are for hosts, which --hostfile FILE or -H HOST,... names")
-			case !here:
-				return cmdline.Usage("which nodes? --hostfile FILE or -H HOST,... names hosts, --local N starts N nodes on this machine")
-			}
-			o := local.Options{Nodes: nodes, Spares: spares, Slots: slots, MTU: mtu, Network: network, Wait: wait, PodRange: podRange, More: check}
-			if subnet != "" {
-				p, err := netip.ParsePrefix(subnet)
-				if err != nil {
-					return cmdline.Usage("--subnet %q: not a network like 10.77.0.0/16", subnet)
-				}
-				o.Subnet = p
-			}
-			if daemon != "" {
-				o.Daemon = strings.Fields(daemon)
-			}
-			return a.bootLocal(cmd, o)
-		},
+		RunE:    b.run,
 	}
 	f := cmd.Flags()
-	f.IntVar(&nodes, "local", 0, "number of compute nodes to start on this machine")
-	f.IntVar(&spares, "spares", 0, "number of spare nodes: the last hosts, or extra nodes with --local")
-	f.IntVar(&slots, "slots", 0, "ranks that fit on a node (default: the number of cores)")
-	on.add(f)
-	health.add(f)
-	f.DurationVar(&wait, "wait", local.DefaultWait, "how long to wait for all nodes to be alive")
-	f.StringVar(&subnet, "subnet", "", "network of the nodes with --local, a /16 (default "+local.DefaultSubnet().String()+")")
-	f.StringVar(&pods, "pod-range", "", "`NET` for the ranks' addresses, a /8 to a /16; they cannot reach servers in it (default "+job.DefaultPodRange+")")
-	f.StringVar(&network, "network", "", "`KIND` of network between ranks: vxlan, tap, macvlan or host")
-	f.IntVar(&mtu, "mtu", 0, "MTU with --local, in bytes (default 65520)")
-	f.StringVar(&fence, "fence-with", "", "`COMMAND` that speeds up recovery by fencing: the leader appends a dead host's name, and exit status 0 means that it is off")
-	f.DurationVar(&orphan, "orphan", 0, "how long ranks stay paused on a host that has lost the cluster, before they end (default 10m)")
-	f.StringVar(&metrics, "metrics", "", "serve Prometheus metrics on each host at `[IP:]PORT`, without authentication; the default IP is loopback")
-	f.StringVar(&daemon, "daemon", "", "command to run on the nodes instead of lamd run")
+	f.IntVar(&b.nodes, "local", 0, "number of compute nodes to start on this machine")
+	f.IntVar(&b.spares, "spares", 0, "number of spare nodes: the last hosts, or extra nodes with --local")
+	f.IntVar(&b.slots, "slots", 0, "ranks that fit on a node (default: the number of cores)")
+	b.on.add(f)
+	b.health.add(f)
+	f.DurationVar(&b.wait, "wait", local.DefaultWait, "how long to wait for all nodes to be alive")
+	f.StringVar(&b.subnet, "subnet", "", "network of the nodes with --local, a /16 (default "+local.DefaultSubnet().String()+")")
+	f.StringVar(&b.pods, "pod-range", "", "`NET` for the ranks' addresses, a /8 to a /16; they cannot reach servers in it (default "+job.DefaultPodRange+")")
+	f.StringVar(&b.network, "network", "", "`KIND` of network between ranks: vxlan, tap, macvlan or host")
+	f.IntVar(&b.mtu, "mtu", 0, "MTU with --local, in bytes (default 65520)")
+	f.StringVar(&b.fence, "fence-with", "", "`COMMAND` that speeds up recovery by fencing: the leader appends a dead host's name, and exit status 0 means that it is off")
+	f.DurationVar(&b.orphan, "orphan", 0, "how long ranks stay paused on a host that has lost the cluster, before they end (default 10m)")
+	f.StringVar(&b.metrics, "metrics", "", "serve Prometheus metrics on each host at `[IP:]PORT`, without authentication; the default IP is loopback")
+	f.StringVar(&b.daemon, "daemon", "", "command to run on the nodes instead of lamd run")
 	_ = f.MarkHidden("daemon")
 	return cmd
 }
 
-func (a *App) bootLocal(cmd *cobra.Command, o local.Options) error {
-	d, err := a.Dirs()
+func (b *bootCommand) run(cmd *cobra.Command, _ []string) error {
+	podRange, err := b.app.PodRange(b.pods)
 	if err != nil {
 		return err
 	}
-	o.Dirs = d.Local(a.Env)
-	if o.Lamd, err = a.Lamd(); err != nil {
-		return err
-	}
-	b, err := local.Boot(cmd.Context(), o)
+	check, err := b.health.daemonArgs(cmd.Flags())
 	if err != nil {
 		return err
 	}
-	if b.Note != "" {
-		a.Note("%s", b.Note)
+	here, others := cmd.Flags().Changed("local"), b.on.given()
+	switch {
+	case here && others:
+		return cmdline.Usage("--local is a cluster on this machine, --hostfile and -H name others: choose one")
+	case others:
+		o, err := b.on.options(&b.app.Invocation)
+		if err != nil {
+			return err
+		}
+		o.Spares, o.Slots, o.Wait, o.Daemon = b.spares, b.slots, b.wait, strings.Fields(b.daemon)
+		o.Network, o.Daemon = b.network, slices.Concat(o.Daemon, cmdline.PodRangeArgs(podRange), check)
+		return b.bootHosts(cmd, o)
+	case b.fence != "" || b.orphan != 0 || b.metrics != "":
+		return cmdline.Usage("--fence-with, --orphan and --metrics are for hosts, which --hostfile FILE or -H HOST,... names")
+	case !here:
+		return cmdline.Usage("which nodes? --hostfile FILE or -H HOST,... names hosts, --local N starts N nodes on this machine")
 	}
-	return a.showNodes(b.Nodes)
+	o := local.Options{Nodes: b.nodes, Spares: b.spares, Slots: b.slots, MTU: b.mtu, Network: b.network, Wait: b.wait, PodRange: podRange, More: check}
+	if b.subnet != "" {
+		p, err := netip.ParsePrefix(b.subnet)
+		if err != nil {
+			return cmdline.Usage("--subnet %q: not a network like 10.77.0.0/16", b.subnet)
+		}
+		o.Subnet = p
+	}
+	if b.daemon != "" {
+		o.Daemon = strings.Fields(b.daemon)
+	}
+	return b.bootLocal(cmd, o)
+}
+
+func (b *bootCommand) bootLocal(cmd *cobra.Command, o local.Options) error {
+	d, err := b.app.Dirs()
+	if err != nil {
+		return err
+	}
+	o.Dirs = d.Local(b.app.Env)
+	if o.Lamd, err = b.app.Lamd(); err != nil {
+		return err
+	}
+	booted, err := local.Boot(cmd.Context(), o)
+	if err != nil {
+		return err
+	}
+	if booted.Note != "" {
+		b.app.Note("%s", booted.Note)
+	}
+	return b.app.printer().showNodes(booted.Nodes)
 }
 
 const haltLong = `End the cluster in LAM_RUNTIME_DIR with all its jobs, and remove its runtime files,
@@ -145,45 +153,53 @@ A cluster of hosts can be halted from any of them. Hosts that could not be reach
 are listed. -H and --hostfile halt hosts through ssh, from any machine, whether or
 not their daemons are alive.`
 
+// haltCommand is lam halt, with its flags.
+type haltCommand struct {
+	app   *App
+	purge bool
+	on    hostFlags
+}
+
 func newHalt(a *App) *cobra.Command {
-	var purge bool
-	var on hostFlags
+	h := &haltCommand{app: a}
 	cmd := &cobra.Command{
 		Use:   "halt",
 		Short: "End the cluster and everything that runs on it",
 		Long:  haltLong,
 		Args:  exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if on.given() {
-				o, err := a.hostOptions(on)
-				if err != nil {
-					return err
-				}
-				return hosts.HaltAll(cmd.Context(), o, purge)
-			}
-			d, err := a.Dirs()
-			if err != nil {
-				return err
-			}
-			if a.release(cmd.Context()) && !purge {
-				a.sweep(cmd.Context())
-			}
-			if c, err := local.Read(d); err == nil && len(c.Hosts) > 0 {
-				return a.haltHosts(cmd, c, purge)
-			}
-			h, err := local.Halt(cmd.Context(), d.Local(a.Env), purge)
-			if err != nil {
-				return err
-			}
-			if h.KeptState != "" {
-				a.Note("images of jobs are kept in %s (lam halt --purge removes them)", h.KeptState)
-			}
-			return nil
-		},
+		RunE:  h.run,
 	}
-	cmd.Flags().BoolVar(&purge, "purge", false, "also remove the jobs' checkpoints, and the file journals that nothing else needs")
-	on.add(cmd.Flags())
+	cmd.Flags().BoolVar(&h.purge, "purge", false, "also remove the jobs' checkpoints, and the file journals that nothing else needs")
+	h.on.add(cmd.Flags())
 	return cmd
+}
+
+func (h *haltCommand) run(cmd *cobra.Command, _ []string) error {
+	if h.on.given() {
+		o, err := h.on.options(&h.app.Invocation)
+		if err != nil {
+			return err
+		}
+		return hosts.HaltAll(cmd.Context(), o, h.purge)
+	}
+	d, err := h.app.Dirs()
+	if err != nil {
+		return err
+	}
+	if h.app.release(cmd.Context()) && !h.purge {
+		h.sweep(cmd.Context())
+	}
+	if c, err := local.Read(d); err == nil && len(c.Hosts) > 0 {
+		return h.haltHosts(cmd, c)
+	}
+	done, err := local.Halt(cmd.Context(), d.Local(h.app.Env), h.purge)
+	if err != nil {
+		return err
+	}
+	if done.KeptState != "" {
+		h.app.Note("images of jobs are kept in %s (lam halt --purge removes them)", done.KeptState)
+	}
+	return nil
 }
 
 const failLong = `Simulate a power failure: the node's link goes down, then all its processes are killed.
@@ -245,10 +261,10 @@ func (a *App) release(ctx context.Context) bool {
 }
 
 // sweep has the images of finished jobs deleted before a halt.
-func (a *App) sweep(ctx context.Context) {
+func (h *haltCommand) sweep(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	if c, err := a.Client(); err == nil {
+	if c, err := h.app.Client(); err == nil {
 		_ = c.Sweep(ctx) // the halt reports the images that are left
 	}
 }

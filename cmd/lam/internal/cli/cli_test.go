@@ -95,25 +95,25 @@ func TestShowHealth(t *testing.T) {
 		{Check: "two", Status: doctor.Warn, Detail: "so so", Cure: "rest"},
 	}
 	a, stdout, _ := testApp(nil)
-	if err := a.showHealth(all); err != nil {
+	if err := a.printer().showHealth(all); err != nil {
 		t.Errorf("a warning is no failure: %v", err)
 	}
 	if got := stdout.String(); !strings.Contains(got, "one    OK      fine\n") || !strings.Contains(got, "\ntwo: rest\n") || strings.Contains(got, "\x1b") {
 		t.Errorf("%q", got)
 	}
 	all[0].Status = doctor.Missing
-	if err := a.showHealth(all); apierror.ExitCode(err) != exitUnhealthy {
+	if err := a.printer().showHealth(all); apierror.ExitCode(err) != exitUnhealthy {
 		t.Errorf("error %v", err)
 	}
 	a.Color = true
 	stdout.Reset()
-	_ = a.showHealth(all)
+	_ = a.printer().showHealth(all)
 	if !strings.Contains(stdout.String(), "\x1b[31mmissing\x1b[0m") {
 		t.Errorf("no colour: %q", stdout)
 	}
 	a.Format = cmdline.FormatJSON
 	stdout.Reset()
-	_ = a.showHealth(all)
+	_ = a.printer().showHealth(all)
 	if strings.Contains(stdout.String(), "\x1b") || !strings.Contains(stdout.String(), `"cure": "rest"`) {
 		t.Errorf("%q", stdout)
 	}

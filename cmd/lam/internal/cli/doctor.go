@@ -65,92 +65,100 @@ it from two or more hosts for each shared file system, and again when its server
 options change. A pass leaves DIR/.lampause.tried, which ends the warning about an
 untested file system for jobs below DIR.`
 
+// doctorCommand is lam doctor, with its flags.
+type doctorCommand struct {
+	app                   *App
+	stage, network, files string
+	on                    hostFlags
+	quick                 bool
+	wait                  time.Duration
+}
+
 func newDoctor(a *App) *cobra.Command {
-	var stage, network, files string
-	var on hostFlags
-	var quick bool
-	var wait time.Duration
+	d := &doctorCommand{app: a}
 	cmd := &cobra.Command{
 		Use:     "doctor [--quick] [--hostfile FILE | -H HOST,...] [--files DIR]",
 		Short:   "Test whether jobs can be protected here, and name what is missing",
 		Long:    doctorLong,
 		Args:    exactly(),
 		Example: "  lam doctor\n  lam doctor -H h1,h2,h3\n  lam doctor -H h1,h2 --files /scratch",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if files != "" {
-				return a.tryFiles(cmd.Context(), on, files)
-			}
-			if on.given() {
-				o, err := a.hostOptions(on)
-				if err != nil {
-					return err
-				}
-				o.Network = network
-				return a.showHosts(hosts.Examine(cmd.Context(), o))
-			}
-			if network != "" {
-				return cmdline.Usage("--network is for other hosts: name them with -H or --hostfile")
-			}
-			if wait <= 0 {
-				return cmdline.Usage("--wait %v: must be positive", wait)
-			}
-			c, err := a.doctorConfig()
-			if err != nil {
-				return err
-			}
-			switch stage {
-			case "":
-				return a.examineHere(cmd.Context(), c, on, quick, wait)
-			case stageSelfTest:
-				return selftest.Serve(cmd.Context(), selftest.Config{Lam: c.Stage(stage)[0], Limit: wait, Launcher: batch.Product{}.Allocation(&a.Invocation).Launcher}, a.Stdin, a.Stdout)
-			}
-			return c.RunStage(cmd.Context(), stage, a.Stdin, a.Stdout)
-		},
+		RunE:    d.run,
 	}
-	on.add(cmd.Flags())
-	cmd.Flags().BoolVar(&quick, "quick", false, "only check the machine, in a second: no program is run, and there are no verdicts")
-	cmd.Flags().DurationVar(&wait, "wait", selftest.DefaultLimit, "how long the test jobs may take")
-	cmd.Flags().StringVar(&network, "network", "", "`KIND` of network, as for lam boot")
-	cmd.Flags().StringVar(&files, "files", "", "only test file rollback on the file system of `DIR`")
-	cmd.Flags().StringVar(&stage, "stage", "", "used by the command itself")
+	d.on.add(cmd.Flags())
+	cmd.Flags().BoolVar(&d.quick, "quick", false, "only check the machine, in a second: no program is run, and there are no verdicts")
+	cmd.Flags().DurationVar(&d.wait, "wait", selftest.DefaultLimit, "how long the test jobs may take")
+	cmd.Flags().StringVar(&d.network, "network", "", "`KIND` of network, as for lam boot")
+	cmd.Flags().StringVar(&d.files, "files", "", "only test file rollback on the file system of `DIR`")
+	cmd.Flags().StringVar(&d.stage, "stage", "", "used by the command itself")
 	_ = cmd.Flags().MarkHidden("stage")
 	return cmd
 }
 
+func (d *doctorCommand) run(cmd *cobra.Command, _ []string) error {
+	if d.files != "" {
+		return d.tryFiles(cmd.Context())
+	}
+	if d.on.given() {
+		o, err := d.on.options(&d.app.Invocation)
+		if err != nil {
+			return err
+		}
+		o.Network = d.network
+		return d.app.printer().showHosts(hosts.Examine(cmd.Context(), o))
+	}
+	if d.network != "" {
+		return cmdline.Usage("--network is for other hosts: name them with -H or --hostfile")
+	}
+	if d.wait <= 0 {
+		return cmdline.Usage("--wait %v: must be positive", d.wait)
+	}
+	c, err := d.config()
+	if err != nil {
+		return err
+	}
+	switch d.stage {
+	case "":
+		return d.examineHere(cmd.Context(), c)
+	case stageSelfTest:
+		return selftest.Serve(cmd.Context(), selftest.Config{Lam: c.Stage(d.stage)[0], Limit: d.wait, Launcher: batch.Product{}.Allocation(&d.app.Invocation).Launcher}, d.app.Stdin, d.app.Stdout)
+	}
+	return c.RunStage(cmd.Context(), d.stage, d.app.Stdin, d.app.Stdout)
+}
+
 // examineHere checks this machine and, unless quick, runs the self-test.
-func (a *App) examineHere(ctx context.Context, c doctor.Config, on hostFlags, quick bool, wait time.Duration) (err error) {
+func (d *doctorCommand) examineHere(ctx context.Context, c doctor.Config) (err error) {
 	all := doctor.Run(ctx, c)
-	if !quick && doctor.HasFabric(all) {
-		all = append(all, fabricToNeighbor(ctx, a, on)...)
+	if !d.quick && doctor.HasFabric(all) {
+		all = append(all, d.fabricToNeighbor(ctx)...)
 	}
 	var verdicts []doctor.Result
-	if !quick {
-		if a.Terminal {
-			a.Note("running test jobs, for %v at most", wait)
+	if !d.quick {
+		if d.app.Terminal {
+			d.app.Note("running test jobs, for %v at most", d.wait)
 		}
-		verdicts, err = selftest.Run(ctx, append(c.Stage(stageSelfTest), "--wait", wait.String()), all)
+		verdicts, err = selftest.Run(ctx, append(c.Stage(stageSelfTest), "--wait", d.wait.String()), all)
 	}
 	if ctx.Err() != nil {
 		return cmdline.WithExit(exitInterrupted, errors.New("interrupted"))
 	}
-	if a.Format == cmdline.FormatJSON {
+	if d.app.Format == cmdline.FormatJSON {
 		all = append(all, doctor.Facts(ctx, c)...)
 	}
-	return cmp.Or(err, a.showHealth(append(all, verdicts...)))
+	return cmp.Or(err, d.app.printer().showHealth(append(all, verdicts...)))
 }
 
 // fabricToNeighbor tries RDMA between this host and another of its Slurm job or cluster.
-func fabricToNeighbor(ctx context.Context, a *App, on hostFlags) (all []doctor.Result) {
+func (d *doctorCommand) fabricToNeighbor(ctx context.Context) (all []doctor.Result) {
 	notTried := func(status doctor.Status, why any) []doctor.Result {
 		return []doctor.Result{{Check: doctor.CheckFabricHosts, Status: status, Detail: fmt.Sprint("not tried: ", why)}}
 	}
-	here, names := a.Env.Get("SLURMD_NODENAME"), []string(nil)
-	nodes, launcher := batch.Product{}.Allocation(&a.Invocation).Nodes()
+	here, names := d.app.Env.Get("SLURMD_NODENAME"), []string(nil)
+	nodes, launcher := batch.Product{}.Allocation(&d.app.Invocation).Nodes()
 	for _, n := range nodes {
 		names = append(names, n.Host)
 	}
-	if d, err := a.Dirs(); len(names) < 2 && err == nil {
-		if c, err := local.Read(d); err == nil && local.Belongs(d) != "" && len(c.Nodes) > 0 {
+	if dirs, err := d.app.Dirs(); len(names) < 2 && err == nil {
+		if c, err := local.Read(dirs); err == nil && local.Belongs(dirs) != "" && len(c.Nodes) > 0 {
 			here, names, launcher = string(c.Nodes[0].Node), nil, nil
 			for _, n := range c.Hosts {
 				names = append(names, string(n))
@@ -161,8 +169,8 @@ func fabricToNeighbor(ctx context.Context, a *App, on hostFlags) (all []doctor.R
 		return notTried(doctor.OK, "that takes a Slurm job with two nodes, a cluster, or -H")
 	}
 	i := max(slices.Index(names, here), 0)
-	on.list = names[i] + "," + names[(i+1)%len(names)]
-	o, err := a.hostOptions(on)
+	d.on.list = names[i] + "," + names[(i+1)%len(names)]
+	o, err := d.on.options(&d.app.Invocation)
 	if err != nil {
 		return notTried(doctor.Warn, err)
 	}
@@ -176,23 +184,23 @@ func fabricToNeighbor(ctx context.Context, a *App, on hostFlags) (all []doctor.R
 }
 
 // tryFiles tries a file system from several hosts, or from this one alone.
-func (a *App) tryFiles(ctx context.Context, on hostFlags, dir string) error {
-	dir, err := filepath.Abs(dir)
-	if err == nil && !on.given() {
-		on.list, err = os.Hostname()
+func (d *doctorCommand) tryFiles(ctx context.Context) error {
+	dir, err := filepath.Abs(d.files)
+	if err == nil && !d.on.given() {
+		d.on.list, err = os.Hostname()
 	}
 	if err != nil {
 		return fmt.Errorf("find out where we are: %w", err)
 	}
-	o, err := a.hostOptions(on)
+	o, err := d.on.options(&d.app.Invocation)
 	if err != nil {
 		return err
 	}
-	return a.showHosts(hosts.TryFiles(ctx, o, dir, trial.Usual))
+	return d.app.printer().showHosts(hosts.TryFiles(ctx, o, dir, trial.Usual))
 }
 
-func (a *App) doctorConfig() (doctor.Config, error) {
-	d, err := a.Dirs()
+func (d *doctorCommand) config() (doctor.Config, error) {
+	dirs, err := d.app.Dirs()
 	if err != nil {
 		return doctor.Config{}, err
 	}
@@ -202,24 +210,24 @@ func (a *App) doctorConfig() (doctor.Config, error) {
 	}
 	return doctor.Config{
 		Stage:   func(name string) []string { return []string{exe, "doctor", "--stage", name} },
-		Runtime: d.Runtime, State: d.State,
+		Runtime: dirs.Runtime, State: dirs.State,
 	}, nil
 }
 
 // showHealth prints the checks, and below them the verdicts.
-func (a *App) showHealth(all []doctor.Result) error {
+func (out printer) showHealth(all []doctor.Result) error {
 	var err error
 	switch first := slices.IndexFunc(all, func(r doctor.Result) bool { return r.Verdict }); {
-	case a.Format == cmdline.FormatJSON:
-		err = a.EmitJSON(all)
+	case out.Format == cmdline.FormatJSON:
+		err = out.EmitJSON(all)
 	case first < 0:
-		err = a.showResults("CHECK", all)
+		err = out.showResults("CHECK", all)
 	default:
-		err = cmp.Or(a.showResults("CHECK", all[:first]), a.Say(""), a.showResults("VERDICT", all[first:]))
+		err = cmp.Or(out.showResults("CHECK", all[:first]), out.Say(""), out.showResults("VERDICT", all[first:]))
 	}
 	host, _ := os.Hostname() // the sentence holds without it
-	if request := doctor.ForAdministrator(all, host); err == nil && request != "" && a.Format != cmdline.FormatJSON {
-		err = a.Say("\nTo your administrator: %q", request)
+	if request := doctor.ForAdministrator(all, host); err == nil && request != "" && out.Format != cmdline.FormatJSON {
+		err = out.Say("\nTo your administrator: %q", request)
 	}
 	if err != nil {
 		return err
@@ -231,15 +239,15 @@ func (a *App) showHealth(all []doctor.Result) error {
 }
 
 // showResults prints a table; the cures follow it, where they have room.
-func (a *App) showResults(title string, all []doctor.Result) error {
+func (out printer) showResults(title string, all []doctor.Result) error {
 	rows := make([][]string, 0, len(all))
 	for _, r := range all {
-		rows = append(rows, []string{r.Check, a.paint(r.Status), r.Detail})
+		rows = append(rows, []string{r.Check, out.paint(r.Status), r.Detail})
 	}
-	err := a.Emit(all, []string{title, a.paint("STATUS"), "DETAIL"}, rows)
+	err := out.Emit(all, []string{title, out.paint("STATUS"), "DETAIL"}, rows)
 	for _, r := range all {
 		if err == nil && r.Cure != "" {
-			err = a.Say("\n%s: %s", r.Check, r.Cure)
+			err = out.Say("\n%s: %s", r.Check, r.Cure)
 		}
 	}
 	return err
@@ -247,8 +255,8 @@ func (a *App) showResults(title string, all []doctor.Result) error {
 
 // paint colours a status on terminals. Every result has the same number of
 // invisible bytes, so that columns stay aligned.
-func (a *App) paint(s doctor.Status) string {
-	if !a.Color {
+func (out printer) paint(s doctor.Status) string {
+	if !out.Color {
 		return string(s)
 	}
 	code := map[doctor.Status]string{doctor.OK: "32", doctor.Warn: "33", doctor.Missing: "31"}[s]

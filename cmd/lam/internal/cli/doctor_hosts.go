@@ -60,24 +60,24 @@ func (g hostGroup) text() string {
 }
 
 // showHosts prints what was found on hosts, and below the table the cures, each once.
-func (a *App) showHosts(all []hosts.Finding) error {
+func (out printer) showHosts(all []hosts.Finding) error {
 	var rows [][]string
 	var results []doctor.Result
 	var cures []string
-	for _, g := range groups(all, a.Format == cmdline.FormatWide) {
+	for _, g := range groups(all, out.Format == cmdline.FormatWide) {
 		where := cmp.Or(foldNodes(g.hosts), "all")
-		rows = append(rows, []string{g.Check, a.paint(g.Status), where, g.text()})
+		rows = append(rows, []string{g.Check, out.paint(g.Status), where, g.text()})
 		results = append(results, g.Result)
 		if g.Cure == "" {
 			continue
 		}
 		cures = append(cures, fmt.Sprintf("\n%s (%s): %s\n", g.Check, where, g.Cure))
 	}
-	if err := a.Emit(all, []string{"CHECK", a.paint("STATUS"), "HOSTS", "DETAIL"}, rows); err != nil {
+	if err := out.Emit(all, []string{"CHECK", out.paint("STATUS"), "HOSTS", "DETAIL"}, rows); err != nil {
 		return err
 	}
-	if a.Format != cmdline.FormatJSON {
-		if _, err := fmt.Fprint(a.Stdout, strings.Join(cures, "")); err != nil {
+	if out.Format != cmdline.FormatJSON {
+		if _, err := fmt.Fprint(out.Stdout, strings.Join(cures, "")); err != nil {
 			return fmt.Errorf("print: %w", err)
 		}
 	}

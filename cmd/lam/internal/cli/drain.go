@@ -61,7 +61,7 @@ func newDrain(a *App) *cobra.Command {
 			if off {
 				a.noteUnhealthy(cmd.Context(), c, order.Nodes)
 			}
-			return a.showDrained(order, done)
+			return a.printer().showDrained(order, done)
 		},
 	}
 	cmd.Flags().BoolVar(&off, "off", false, "let the nodes have ranks again")
@@ -106,7 +106,7 @@ func atLeastOne(word string) cobra.PositionalArgs {
 }
 
 // showDrained says what became of each job, and fails when a node still has ranks.
-func (a *App) showDrained(order control.Drain, done control.Drained) error {
+func (out printer) showDrained(order control.Drain, done control.Drained) error {
 	var left []string
 	for _, l := range done.Jobs {
 		if l.Stays != "" {
@@ -122,11 +122,11 @@ func (a *App) showDrained(order control.Drain, done control.Drained) error {
 		err = cmdline.WithExit(job.ExitNoNodes, fmt.Errorf("%s %s ranks of job %s; nothing new goes there. They leave by themselves when there is a spare; or end the job (`lam vacate %s` keeps a checkpoint)",
 			job.NodeList(order.Nodes), still, strings.Join(left, ", "), left[0]))
 	}
-	if a.Format == cmdline.FormatJSON {
-		return cmp.Or(a.EmitJSON(done), err)
+	if out.Format == cmdline.FormatJSON {
+		return cmp.Or(out.EmitJSON(done), err)
 	}
 	for _, l := range done.Jobs {
-		if perr := a.Say("job %v (%s): %s", l.Job, l.Name, leaveText(l)); perr != nil {
+		if perr := out.Say("job %v (%s): %s", l.Job, l.Name, leaveText(l)); perr != nil {
 			return perr
 		}
 	}
@@ -134,9 +134,9 @@ func (a *App) showDrained(order control.Drain, done control.Drained) error {
 		return err
 	}
 	if !done.By.IsZero() {
-		return a.Say("%s: nothing new goes there from now on; to be free by %s", job.NodeList(order.Nodes), dateText(done.By))
+		return out.Say("%s: nothing new goes there from now on; to be free by %s", job.NodeList(order.Nodes), dateText(done.By))
 	}
-	return a.Say("%s: no ranks are left there", job.NodeList(order.Nodes))
+	return out.Say("%s: no ranks are left there", job.NodeList(order.Nodes))
 }
 
 // leaveText says how the ranks of a job left nodes.

@@ -35,12 +35,12 @@ func (h *hostFlags) add(f *pflag.FlagSet) {
 
 func (h *hostFlags) given() bool { return h.file != "" || h.list != "" }
 
-// hostOptions turns the flags into options of package hosts.
-func (a *App) hostOptions(h hostFlags) (hosts.Options, error) {
+// options turns the flags into options of package hosts.
+func (h *hostFlags) options(in *cmdline.Invocation) (hosts.Options, error) {
 	o := hosts.Options{
 		Launcher: strings.Fields(h.launcher), Ship: h.ship, Version: version.Build().String(),
-		RuntimeDir: a.Env.Get("LAM_RUNTIME_DIR"), StateDir: a.Env.Get("LAM_STATE_DIR"),
-		Say: func(line string) { a.Note("%s", line) },
+		RuntimeDir: in.Env.Get("LAM_RUNTIME_DIR"), StateDir: in.Env.Get("LAM_STATE_DIR"),
+		Say: func(line string) { in.Note("%s", line) },
 	}
 	var err error
 	switch {
@@ -62,16 +62,16 @@ func (a *App) hostOptions(h hostFlags) (hosts.Options, error) {
 			return o, cmdline.Usage("--net %q: not a network like 10.1.0.0/16", h.net)
 		}
 	}
-	o.Lamd, err = a.Lamd()
+	o.Lamd, err = in.Lamd()
 	return o, err
 }
 
 // scraped returns the arguments by which daemons serve their metrics over TCP, none unless
 // the option or a setting asks for that.
-func (a *App) scraped(option string) ([]string, error) {
-	text, name, exit := option, "--metrics", job.ExitUsage
+func (b *bootCommand) scraped() ([]string, error) {
+	text, name, exit := b.metrics, "--metrics", job.ExitUsage
 	if text == "" {
-		text, name, exit = a.Env.Get("LAM_METRICS"), "LAM_METRICS", job.ExitConfig
+		text, name, exit = b.app.Env.Get("LAM_METRICS"), "LAM_METRICS", job.ExitConfig
 	}
 	if text == "" {
 		return nil, nil
@@ -91,13 +91,13 @@ func (a *App) scraped(option string) ([]string, error) {
 }
 
 // bootHosts boots a cluster, and tells its daemons what the options of cmd say of them.
-func (a *App) bootHosts(cmd *cobra.Command, o hosts.Options, metrics string) error {
+func (b *bootCommand) bootHosts(cmd *cobra.Command, o hosts.Options) error {
 	for _, name := range []string{"fence-with", "orphan"} {
 		if f := cmd.Flags().Lookup(name); f.Changed {
 			o.Daemon = append(o.Daemon, "--"+name, f.Value.String())
 		}
 	}
-	at, err := a.scraped(metrics)
+	at, err := b.scraped()
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (a *App) bootHosts(cmd *cobra.Command, o hosts.Options, metrics string) err
 	if err != nil {
 		return err
 	}
-	return a.showNodes(nodes)
+	return b.app.printer().showNodes(nodes)
 }
 
 const growLong = `Add hosts to a running cluster, or bring back hosts that were rebooted or lost their
@@ -137,7 +137,7 @@ func newGrow(a *App) *cobra.Command {
 			if !on.given() {
 				return cmdline.Usage("missing HOST: %s HOST...", cmd.CommandPath())
 			}
-			o, err := a.hostOptions(on)
+			o, err := on.options(&a.Invocation)
 			if err != nil {
 				return err
 			}
@@ -148,7 +148,7 @@ func newGrow(a *App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.showNodes(nodes)
+			return a.printer().showNodes(nodes)
 		},
 	}
 	f := cmd.Flags()
@@ -160,25 +160,25 @@ func newGrow(a *App) *cobra.Command {
 }
 
 // haltHosts ends the cluster of hosts that this machine belongs to.
-func (a *App) haltHosts(cmd *cobra.Command, c *local.Cluster, purge bool) error {
-	client, err := a.Client()
+func (h *haltCommand) haltHosts(cmd *cobra.Command, c *local.Cluster) error {
+	client, err := h.app.Client()
 	if err != nil {
 		return err
 	}
-	done, missed, err := hosts.Halt(cmd.Context(), c.Dirs, c, client, purge)
+	done, missed, err := hosts.Halt(cmd.Context(), c.Dirs, c, client, h.purge)
 	for _, n := range missed {
-		a.Note("%s could not be told: `lam halt -H %s` ends what it has, once it can be reached", n, n)
+		h.app.Note("%s could not be told: `lam halt -H %s` ends what it has, once it can be reached", n, n)
 	}
 	if file := c.Authority(c.ID); len(missed) > 0 {
 		if _, serr := os.Stat(file); serr == nil { // the cluster was booted here
-			a.Note("if that never happens, remove %s, or every `lam grow` will look for them", file)
+			h.app.Note("if that never happens, remove %s, or every `lam grow` will look for them", file)
 		}
 	}
 	if err != nil {
 		return err
 	}
 	if done.KeptState != "" {
-		a.Note("images of jobs are kept in %s on each host (lam halt --purge removes them)", done.KeptState)
+		h.app.Note("images of jobs are kept in %s on each host (lam halt --purge removes them)", done.KeptState)
 	}
 	return nil
 }

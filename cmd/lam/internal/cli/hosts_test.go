@@ -27,7 +27,7 @@ func TestScraped(t *testing.T) {
 		{"", "0.0.0.0:7946", "", job.ExitConfig},
 	} {
 		a, _, _ := testApp(map[string]string{"LAM_METRICS": c.setting})
-		got, err := a.scraped(c.option)
+		got, err := (&bootCommand{app: a, metrics: c.option}).scraped()
 		from := map[int]string{job.ExitUsage: "--metrics", job.ExitConfig: "LAM_METRICS"}[c.exit]
 		if apierror.ExitCode(err) != c.exit || err != nil && !strings.HasPrefix(err.Error(), from+" ") {
 			t.Errorf("%+v: %v", c, err)

@@ -3,22 +3,13 @@ package cli
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
-	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/cmdline/fileflags"
 	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/mpirun"
 )
 
 const checkpointLong = `Take a checkpoint, and return when it is committed: every image is durable on as many
@@ -85,158 +76,6 @@ func (a *App) store(cmd *cobra.Command, id job.ID, dir string, do func(context.C
 		id, done.Epoch, done.Dir, job.SizeText(done.Bytes), job.SizeText(done.Stored), done.StallMS)
 }
 
-const restartLong = `Resume a stopped job from its newest checkpoint, or from EPOCH. This also works after a
-new "lam boot", if the nodes still hold the images. They are verified first; if one is
-damaged on all its nodes, the previous checkpoint is used.
-
-DIR is a directory written by "lam checkpoint --to" or "lam vacate --to". The job then
-gets a new number. Only its owner can restart it, and only if it runs nowhere else: the
-command waits up to 15 seconds after "lam halt", and a minute after the loss of a
-cluster, whose nodes must be off. Once a job has run under another number or in another
-cluster, restart it by DIR.
-
-If somebody has changed the job's files since it stopped, the command lists them and
-ends with 65. The checkpoint stays usable: repeat the command with --keep-changed or
---set-aside-changed.
-
-On a terminal the command shows its progress, and returns when the ranks run; Ctrl-C
-ends only the wait. Elsewhere it returns after 10 seconds at most.`
-
-func newRestart(a *App) *cobra.Command {
-	var attach bool
-	var noSpare string
-	var on job.OnConflict
-	cmd := &cobra.Command{
-		Use:     "restart JOB[@EPOCH] | DIR[@EPOCH]",
-		Short:   "Start an ended or vacated job again from its images",
-		Long:    restartLong,
-		Example: "  lam restart 3\n  lam restart 3@12\n  lam restart /scratch/me/run7",
-		Args:    exactly("JOB[@EPOCH] or DIR[@EPOCH]"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			is, err := a.restart(cmd.Context(), args[0], noSpare, on)
-			if err != nil {
-				return fileflags.Explain(err, "To start afresh instead, run the program with mpirun.")
-			}
-			if !attach {
-				a.watchRestart(cmd.Context(), is.Job)
-				if err := a.awaitRefusal(cmd.Context(), is.Job); err != nil { // it says what to do
-					return err
-				}
-			}
-			if is.Normal != "" {
-				a.Note("job %v was urgent, and goes on as a normal one: %s", is.Job, is.Normal)
-			}
-			printed, err := control.ParseCursor(is.Printed)
-			if err != nil {
-				return err
-			}
-			unread, err := control.ParseCursor(is.Unread)
-			if err != nil {
-				return err
-			}
-			dirs, err := a.Dirs()
-			if err != nil {
-				return err
-			}
-			mpirun.Renumbered(dirs, is.Job, printed, unread, func(id job.ID) string { return a.keyOf(cmd.Context(), id) })
-			mpirun.RestartedUnread(dirs, is.Job, printed, unread)
-			switch {
-			case attach:
-				if a.watchRestart(cmd.Context(), is.Job); cmd.Context().Err() != nil {
-					return cmdline.WithExit(128+int(syscall.SIGINT), fmt.Errorf("job %v goes on restarting: `lam attach %[1]v` shows its output, `lam kill %[1]v` ends it", is.Job))
-				}
-				return a.attach(cmd.Context(), is.Job, mpirun.AttachOptions{})
-			case a.Format == cmdline.FormatJSON:
-				return a.EmitJSON(control.Submitted{Job: is.Job, Normal: is.Normal})
-			}
-			return a.Say("job %v: restarting", is.Job)
-		},
-	}
-	cmd.Flags().BoolVar(&attach, "attach", false, "show the job's output and end with its exit code, as mpirun does")
-	cmd.Flags().StringVar(&noSpare, "no-spare", "", "new `POLICY`, as for mpirun: wait, share or abort; share allows fewer nodes than before")
-	fileflags.Choice(cmd.Flags(), &on)
-	return cmd
-}
-
-// keyOf returns the key of a job's submission, or "" if that is not known.
-func (a *App) keyOf(ctx context.Context, id job.ID) string {
-	c, err := a.Client()
-	if err != nil {
-		return ""
-	}
-	is, _ := c.Job(ctx, id) //nolint:errcheck // the key is empty then
-	return is.Key
-}
-
-// restart starts a job that is named by number, or by the directory of its checkpoints.
-func (a *App) restart(ctx context.Context, what, noSpare string, on job.OnConflict) (is control.Submitted, err error) {
-	dir, epoch, err := dirArg(what)
-	id := job.ID(0)
-	if err == nil && dir == "" {
-		id, epoch, err = epochArg(what)
-	}
-	if err != nil {
-		return is, err
-	}
-	c, err := a.Client()
-	if err != nil {
-		return is, err
-	}
-	if err := a.awaitClient(ctx, c, id); err != nil {
-		return is, err
-	}
-	defer time.AfterFunc(3*time.Second, func() {
-		a.Note("waiting until it is certain that the job runs nowhere else, which may take a minute. If its cluster was lost, make sure that the nodes are off")
-	}).Stop()
-	how := control.Shared{Dir: dir, Epoch: epoch, NoSpare: noSpare, OnConflict: on, OldPrograms: strings.Join(helper.Dirs(a.Env.Get), ":")}
-	if dir != "" {
-		return c.RestartFrom(ctx, how)
-	}
-	return c.RestartJob(ctx, id, how)
-}
-
-// awaitRefusal gives the nodes of a restarted job some seconds to check its inputs, and returns their refusal.
-// A later one shows in `lam job`.
-func (a *App) awaitRefusal(ctx context.Context, id job.ID) error {
-	const limit, poll = 10 * time.Second, 50 * time.Millisecond
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	j, err := c.Job(ctx, id)
-	for err == nil && j.State == job.Recovering {
-		time.Sleep(poll)
-		j, err = c.Job(ctx, id)
-	}
-	if err == nil && j.NoSpace {
-		return apierror.New(apierror.NoSpace, "job %v: %s", id, j.Reason).WithExit(job.ExitConflict)
-	}
-	if err == nil && j.ExitCode != nil && *j.ExitCode == job.ExitConflict {
-		return cmdline.WithExit(job.ExitConflict, fmt.Errorf("job %v: %s", id, j.Reason))
-	}
-	return nil
-}
-
-// dirArg reads DIR or DIR@EPOCH; dir is "" when the text names no directory.
-func dirArg(text string) (dir string, epoch job.Epoch, err error) {
-	dir = text
-	if at := strings.LastIndexByte(text, '@'); at > 0 {
-		if n, err := strconv.ParseUint(text[at+1:], 10, 64); err == nil && n > 0 {
-			dir, epoch = text[:at], job.Epoch(n)
-		}
-	}
-	if _, err := job.ParseID(dir); err == nil {
-		return "", 0, nil
-	}
-	if _, err := os.Stat(dir); err != nil && !strings.Contains(dir, "/") {
-		return "", 0, nil
-	}
-	dir, err = filepath.Abs(dir)
-	return dir, epoch, err
-}
-
 // withJob calls do with a client and the job that the command line names.
 //
 // Expected errors: a usage error of the name; those of Client and of do.
@@ -250,20 +89,6 @@ func (a *App) withJob(name string, do func(*control.Client, job.ID) error) error
 		return err
 	}
 	return do(c, id)
-}
-
-// epochArg reads JOB or JOB@EPOCH; epoch 0 stands for the newest.
-func epochArg(text string) (job.ID, job.Epoch, error) {
-	name, number, given := strings.Cut(text, "@")
-	id, err := jobArg(name)
-	if err != nil || !given {
-		return id, 0, err
-	}
-	n, err := strconv.ParseUint(number, 10, 64)
-	if err != nil || n == 0 {
-		return 0, 0, cmdline.Usage("epoch %q: not a positive number (lam job %v lists them)", number, id)
-	}
-	return id, job.Epoch(n), nil
 }
 
 func newSuspend(a *App) *cobra.Command {

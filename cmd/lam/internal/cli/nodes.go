@@ -31,13 +31,13 @@ func newNodes(a *App) *cobra.Command {
 		Use:   "nodes",
 		Short: "List the nodes of the cluster",
 		Long:  nodesLong,
-	}, (*control.Client).Nodes, (*App).showNodes)
+	}, (*control.Client).Nodes, printer.showNodes)
 }
 
 // rankList writes the ranks of a node as JOB:RANK, in ranges unless the format is
 // wide.
-func (a *App) rankList(ranks []string) string {
-	if a.Format == cmdline.FormatWide {
+func (out printer) rankList(ranks []string) string {
+	if out.Format == cmdline.FormatWide {
 		return strings.Join(ranks, ",")
 	}
 	var jobs []string
@@ -60,7 +60,7 @@ func (a *App) rankList(ranks []string) string {
 }
 
 // showNodes prints a list of nodes.
-func (a *App) showNodes(nodes []control.Node) error {
+func (out printer) showNodes(nodes []control.Node) error {
 	header := []string{"NODE", "ADDR", "STATE", "ROLE", "SLOTS", "RANKS", "JOB", "BOOT", "RAFT"}
 	unfit := slices.ContainsFunc(nodes, func(n control.Node) bool { return len(n.Unfit) > 0 })
 	if unfit {
@@ -86,7 +86,7 @@ func (a *App) showNodes(nodes []control.Node) error {
 		}
 		row := []string{
 			string(n.Node), n.Addr, state, n.Role, strconv.Itoa(n.Slots),
-			a.rankList(n.Ranks), strings.Join(jobs, ","), strconv.FormatUint(uint64(n.Boot), 10), n.Raft,
+			out.rankList(n.Ranks), strings.Join(jobs, ","), strconv.FormatUint(uint64(n.Boot), 10), n.Raft,
 		}
 		if unfit {
 			row = append(row, unfitText(n.Unfit))
@@ -104,7 +104,7 @@ func (a *App) showNodes(nodes []control.Node) error {
 	if nodes == nil {
 		nodes = []control.Node{}
 	}
-	return a.Emit(nodes, header, rows)
+	return out.Emit(nodes, header, rows)
 }
 
 // unfitText says which nodes a spare cannot replace, and why.

@@ -58,7 +58,7 @@ func newRoot(a *App) *cobra.Command {
 	group(cmdline.GroupControl, newCheckpoint(a), newRestart(a), newSuspend(a), newResume(a), newVacate(a), newKill(a))
 	group(cmdline.GroupCluster, newBoot(a), newHalt(a), newNodes(a), newSpares(a), newGrow(a), newShrink(a), newDrain(a))
 	group(cmdline.GroupTry, newDoctor(a), newDemo(a), newBench(a), newFail(a), newRevive(a))
-	root.AddCommand(newVersion(a), newCompletion(a), newPrivate(a))
+	root.AddCommand(newVersion(a.printer()), newCompletion(a.printer()), newPrivate(a))
 	root.AddCommand(batch.Product{}.Commands(&a.Invocation)...)
 	return root
 }

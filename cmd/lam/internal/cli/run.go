@@ -6,7 +6,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpirun"
 )
@@ -63,16 +62,4 @@ func (a *App) attach(ctx context.Context, id job.ID, o mpirun.AttachOptions) err
 	}
 	defer release()
 	return cmdline.Ended(mpirun.Attach(context.WithoutCancel(ctx), p, id, o))
-}
-
-// awaitClient waits until the mpirun of a job has printed the rest of its output, if the job has ended.
-func (a *App) awaitClient(ctx context.Context, c *control.Client, id job.ID) error {
-	dirs, err := a.Dirs()
-	if err != nil || id == 0 {
-		return err
-	}
-	return mpirun.AwaitClient(ctx, dirs, id, func() bool {
-		is, err := c.Job(ctx, id)
-		return err == nil && is.State.Final()
-	})
 }

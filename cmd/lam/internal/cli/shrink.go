@@ -45,7 +45,7 @@ func newShrink(a *App) *cobra.Command {
 			}
 			done, err := a.drain(cmd.Context(), c, order)
 			if err == nil {
-				err = a.showDrained(order, done)
+				err = a.printer().showDrained(order, done)
 			}
 			if err != nil {
 				return err

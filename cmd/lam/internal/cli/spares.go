@@ -27,29 +27,29 @@ func newSpares(a *App) *cobra.Command {
 		Use:   "spares",
 		Short: "Show what the next loss of a node would mean",
 		Long:  sparesLong,
-	}, (*control.Client).Spares, (*App).showSpares)
+	}, (*control.Client).Spares, printer.showSpares)
 }
 
 // showSpares prints the pool, and what losses would mean.
-func (a *App) showSpares(s control.Spares) error {
-	if a.Format == cmdline.FormatJSON {
-		return a.EmitJSON(s)
+func (out printer) showSpares(s control.Spares) error {
+	if out.Format == cmdline.FormatJSON {
+		return out.EmitJSON(s)
 	}
 	pool := make([][]string, 0, len(s.Spares))
 	for _, n := range s.Spares {
 		pool = append(pool, []string{string(n.Node), n.Role, strconv.Itoa(n.Slots), foldNodes(n.Takes)})
 	}
-	if err := a.EmitTable([]string{"SPARE", "ROLE", "SLOTS", "TAKES RANKS OF"}, pool); err != nil {
+	if err := out.EmitTable([]string{"SPARE", "ROLE", "SLOTS", "TAKES RANKS OF"}, pool); err != nil {
 		return err
 	}
-	if err := a.Say(""); err != nil {
+	if err := out.Say(""); err != nil {
 		return err
 	}
 	losses := make([][]string, 0, len(s.Losses))
 	for _, l := range s.Losses {
 		losses = append(losses, []string{string(l.Node), l.Job.String(), l.Name, ranksText(l.Ranks), fateText(l)})
 	}
-	return a.EmitTable([]string{"LOST NODE", "JOB", "NAME", "RANKS", "THE JOB"}, losses)
+	return out.EmitTable([]string{"LOST NODE", "JOB", "NAME", "RANKS", "THE JOB"}, losses)
 }
 
 // fateText says what the loss of a node would mean for a job.

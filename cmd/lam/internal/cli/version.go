@@ -9,23 +9,23 @@ import (
 	"github.com/lampause/lampause/internal/host/version"
 )
 
-func newVersion(a *App) *cobra.Command {
+func newVersion(p printer) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Print the version",
 		Args:  exactly(),
 		RunE: func(*cobra.Command, []string) error {
 			v := version.Build()
-			if a.Format == cmdline.FormatJSON {
-				return a.EmitJSON(v)
+			if p.Format == cmdline.FormatJSON {
+				return p.EmitJSON(v)
 			}
-			_, err := fmt.Fprintln(a.Stdout, v)
+			_, err := fmt.Fprintln(p.Stdout, v)
 			return err
 		},
 	}
 }
 
-func newCompletion(a *App) *cobra.Command {
+func newCompletion(p printer) *cobra.Command {
 	return &cobra.Command{
 		Use:       "completion SHELL",
 		Short:     "Print a completion script for bash, zsh or fish",
@@ -36,11 +36,11 @@ func newCompletion(a *App) *cobra.Command {
 			root := cmd.Root()
 			switch args[0] {
 			case "bash":
-				return root.GenBashCompletionV2(a.Stdout, true)
+				return root.GenBashCompletionV2(p.Stdout, true)
 			case "zsh":
-				return root.GenZshCompletion(a.Stdout)
+				return root.GenZshCompletion(p.Stdout)
 			case "fish":
-				return root.GenFishCompletion(a.Stdout, true)
+				return root.GenFishCompletion(p.Stdout, true)
 			}
 			return cmdline.Usage("no completion for %q: bash, zsh or fish", args[0])
 		},

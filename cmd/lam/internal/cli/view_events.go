@@ -40,7 +40,7 @@ docs/events.md describes them.`,
 			if err != nil {
 				return err
 			}
-			err = c.Events(cmd.Context(), f, a.showEvent)
+			err = c.Events(cmd.Context(), f, a.printer().showEvent)
 			if f.Follow && errors.Is(err, context.Canceled) {
 				return nil // Ctrl-C is how one ends it
 			}
@@ -54,16 +54,16 @@ docs/events.md describes them.`,
 }
 
 // showEvent prints one line.
-func (a *App) showEvent(e control.Event) error {
-	text := usertext.Printable(a.eventText(e))
-	if a.Format == cmdline.FormatJSON {
+func (out printer) showEvent(e control.Event) error {
+	text := usertext.Printable(out.eventText(e))
+	if out.Format == cmdline.FormatJSON {
 		line, err := eventJSON(e)
 		if err != nil {
 			return err
 		}
 		text = string(line)
 	}
-	if _, err := fmt.Fprintln(a.Stdout, text); err != nil {
+	if _, err := fmt.Fprintln(out.Stdout, text); err != nil {
 		return fmt.Errorf("print: %w", err)
 	}
 	return nil
@@ -116,7 +116,7 @@ func partMS(key string) bool {
 
 // eventText writes an event for people; the parts of durations only if
 // everything is wanted.
-func (a *App) eventText(e control.Event) string {
+func (out printer) eventText(e control.Event) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s  %-21s", e.Time.Local().Format("15:04:05.000"), e.Event)
 	if e.Job != 0 {
@@ -129,7 +129,7 @@ func (a *App) eventText(e control.Event) string {
 		fmt.Fprintf(&b, " node=%s", e.Node)
 	}
 	for _, key := range slices.Sorted(maps.Keys(e.Data)) {
-		if partMS(key) && a.Format != cmdline.FormatWide {
+		if partMS(key) && out.Format != cmdline.FormatWide {
 			continue
 		}
 		fmt.Fprintf(&b, " %s=%s", key, valueText(e.Data[key]))

@@ -76,7 +76,7 @@ func newJob(a *App) *cobra.Command {
 						SetAside []aside.Item `json:"set_aside,omitempty"`
 					}{d, items})
 				}
-				return a.describeJob(d, items...)
+				return a.printer().describeJob(d, items...)
 			})
 		},
 	}
@@ -85,13 +85,13 @@ func newJob(a *App) *cobra.Command {
 }
 
 // describeJob prints all that is known of a job, for people.
-func (a *App) describeJob(d control.JobDetail, items ...aside.Item) error {
+func (out printer) describeJob(d control.JobDetail, items ...aside.Item) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Job %v: %s\n", d.Job.Job, usertext.Printable(d.Name))
 	for _, l := range jobFacts(d) {
 		fmt.Fprintf(&b, "  %-10s  %s\n", l[0], usertext.Printable(l[1]))
 	}
-	if _, err := io.WriteString(a.Stdout, b.String()); err != nil {
+	if _, err := io.WriteString(out.Stdout, b.String()); err != nil {
 		return fmt.Errorf("print: %w", err)
 	}
 	for _, t := range []struct {
@@ -110,10 +110,10 @@ func (a *App) describeJob(d control.JobDetail, items ...aside.Item) error {
 		if len(t.rows) == 0 {
 			continue
 		}
-		if _, err := fmt.Fprintf(a.Stdout, "\n%s\n", t.title); err != nil {
+		if _, err := fmt.Fprintf(out.Stdout, "\n%s\n", t.title); err != nil {
 			return fmt.Errorf("print: %w", err)
 		}
-		if err := a.EmitTable(t.header, t.rows); err != nil {
+		if err := out.EmitTable(t.header, t.rows); err != nil {
 			return err
 		}
 	}

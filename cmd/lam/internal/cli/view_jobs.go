@@ -67,11 +67,11 @@ func newJobs(a *App) *cobra.Command {
 				}
 				return found
 			}
-			return a.list(cmd.Context(), watch, func(a *App) error {
+			return a.printer().list(cmd.Context(), watch, func(out printer) error {
 				if onlyBatch || dir != "" {
-					return batchJobs().show(&a.Output)
+					return batchJobs().show(out.Output)
 				}
-				return showAllJobs(cmd.Context(), a, c, batchJobs)
+				return a.showAllJobs(cmd.Context(), out, c, batchJobs)
 			})
 		},
 	}
@@ -82,11 +82,11 @@ func newJobs(a *App) *cobra.Command {
 }
 
 // showAllJobs prints the jobs of the cluster, and then the batch jobs. JSON has one kind only.
-func showAllJobs(ctx context.Context, a *App, c *control.Client, batchJobs func() batchList) error {
+func (a *App) showAllJobs(ctx context.Context, out printer, c *control.Client, batchJobs func() batchList) error {
 	jobs, err := c.Jobs(ctx)
 	switch {
 	case noCluster(err) && batchJobs().count > 0:
-		return batchJobs().show(&a.Output)
+		return batchJobs().show(out.Output)
 	case errors.Is(err, control.ErrNoDaemon):
 		return fmt.Errorf("%w; no batch job is known either", err)
 	case err != nil:
@@ -95,10 +95,10 @@ func showAllJobs(ctx context.Context, a *App, c *control.Client, batchJobs func(
 		jobs = append(jobs, a.storedJobs(ctx, c)...)
 		slices.SortFunc(jobs, func(x, y control.Job) int { return cmp.Compare(x.Job, y.Job) })
 	}
-	if err := a.showJobs(jobs); err != nil || a.Format == cmdline.FormatJSON || batchJobs().count == 0 {
+	if err := out.showJobs(jobs); err != nil || out.Format == cmdline.FormatJSON || batchJobs().count == 0 {
 		return err
 	}
-	return cmp.Or(a.Say(""), batchJobs().show(&a.Output))
+	return cmp.Or(out.Say(""), batchJobs().show(out.Output))
 }
 
 // storedJobs returns the jobs of earlier clusters. A failure is only noted, as the others can still be shown.
@@ -113,12 +113,12 @@ func (a *App) storedJobs(ctx context.Context, c *control.Client) []control.Job {
 }
 
 // showJobs prints a list of jobs.
-func (a *App) showJobs(jobs []control.Job) error {
+func (out printer) showJobs(jobs []control.Job) error {
 	if jobs == nil {
 		jobs = []control.Job{}
 	}
 	header := []string{"JOB", "NAME", "STATE", "RANKS", "NODES", "EPOCH", "PROTECTED", "RECOV", "EXIT", "NODELIST"}
-	if a.Format == cmdline.FormatWide {
+	if out.Format == cmdline.FormatWide {
 		header = append(header, "PLACEMENT")
 	}
 	exposed := slices.ContainsFunc(jobs, func(j control.Job) bool { return j.Exposed != "" || j.Blocked != "" || j.FilesAtRisk != "" })
@@ -131,7 +131,7 @@ func (a *App) showJobs(jobs []control.Job) error {
 			j.Job.String(), j.Name, stateText(j), strconv.Itoa(j.Ranks), strconv.Itoa(len(j.Nodes)),
 			cmdline.EpochText(j.Epoch), j.Protected, strconv.Itoa(j.Recoveries - j.Restarts - j.Moves), cmdline.ExitText(j.ExitCode), foldNodes(j.Nodes),
 		}
-		if a.Format == cmdline.FormatWide {
+		if out.Format == cmdline.FormatWide {
 			row = append(row, placementText(j.Placement))
 		}
 		if exposed {
@@ -139,7 +139,7 @@ func (a *App) showJobs(jobs []control.Job) error {
 		}
 		rows = append(rows, row)
 	}
-	return a.Emit(jobs, header, rows)
+	return out.Emit(jobs, header, rows)
 }
 
 // stateText calls a job STOPPED that was ended with a usable checkpoint. For programs it is FAILED.

@@ -3,11 +3,9 @@ package cli
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/meter"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -53,19 +51,4 @@ func (w awaited) stages(p control.Progress) (all []meter.Reading) {
 func (a *App) drain(ctx context.Context, c *control.Client, order control.Drain) (control.Drained, error) {
 	defer a.showProgress(ctx, awaited{nodes: order.Nodes})()
 	return c.Drain(ctx, order)
-}
-
-// watchRestart shows the progress of a restarted job until its ranks run, or it ends or waits for a spare.
-// Where nobody would see that, it returns at once.
-func (a *App) watchRestart(ctx context.Context, id job.ID) {
-	c, err := a.Client()
-	if err != nil {
-		return
-	}
-	defer a.showProgress(ctx, awaited{job: id})()
-	for a.ProgressLine().Visible() {
-		if p, err := c.Progress(ctx, id, nil); err != nil || !p.Recovering || !wait.Sleep(ctx, 100*time.Millisecond) {
-			return
-		}
-	}
 }

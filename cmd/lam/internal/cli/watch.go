@@ -24,7 +24,7 @@ const (
 const watchHelp = "print the list again whenever it changes, until Ctrl-C"
 
 // listing completes a command that shows what a lamd reports, and has no arguments.
-func listing[T any](a *App, cmd *cobra.Command, ask func(*control.Client, context.Context) (T, error), show func(*App, T) error) *cobra.Command {
+func listing[T any](a *App, cmd *cobra.Command, ask func(*control.Client, context.Context) (T, error), show func(printer, T) error) *cobra.Command {
 	var watch bool
 	cmd.Args = exactly()
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -32,12 +32,12 @@ func listing[T any](a *App, cmd *cobra.Command, ask func(*control.Client, contex
 		if err != nil {
 			return err
 		}
-		return a.list(cmd.Context(), watch, func(a *App) error {
+		return a.printer().list(cmd.Context(), watch, func(out printer) error {
 			is, err := ask(c, cmd.Context())
 			if err != nil {
 				return err
 			}
-			return show(a, is)
+			return show(out, is)
 		})
 	}
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, watchHelp)
@@ -47,21 +47,21 @@ func listing[T any](a *App, cmd *cobra.Command, ask func(*control.Client, contex
 // list shows a listing once, or with watch again whenever it has changed: on a
 // terminal in place of the one before, elsewhere after it. It ends with ctx,
 // which is no error, or when show has failed for too long.
-func (a *App) list(ctx context.Context, watch bool, show func(*App) error) error {
+func (out printer) list(ctx context.Context, watch bool, show func(printer) error) error {
 	if !watch {
-		return show(a)
+		return show(out)
 	}
-	return a.watch(ctx, watchEvery, watchPatience, show)
+	return out.watch(ctx, watchEvery, watchPatience, show)
 }
 
-func (a *App) watch(ctx context.Context, every, patience time.Duration, show func(*App) error) error {
+func (out printer) watch(ctx context.Context, every, patience time.Duration, show func(printer) error) error {
 	var last string
 	var good time.Time // when show succeeded last
 	for {
 		var b bytes.Buffer
-		frame := *a
+		frame := *out.Output
 		frame.Stdout = &b
-		err := show(&frame)
+		err := show(printer{&frame})
 		switch {
 		case ctx.Err() != nil:
 			return nil //nolint:nilerr // Ctrl-C is how one ends it
@@ -76,10 +76,10 @@ func (a *App) watch(ctx context.Context, every, patience time.Duration, show fun
 		if b.String() != last {
 			last = b.String()
 			wipe := ""
-			if a.Terminal {
+			if out.Terminal {
 				wipe = "\x1b[H\x1b[2J"
 			}
-			if _, err := fmt.Fprint(a.Stdout, wipe, last); err != nil {
+			if _, err := fmt.Fprint(out.Stdout, wipe, last); err != nil {
 				return fmt.Errorf("print: %w", err)
 			}
 		}

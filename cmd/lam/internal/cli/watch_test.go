@@ -17,16 +17,16 @@ func TestWatch(t *testing.T) {
 		a.Terminal = terminal
 		ctx, cancel := context.WithCancel(t.Context())
 		n := 0
-		err := a.watch(ctx, time.Millisecond, time.Hour, func(a *App) error {
+		err := a.printer().watch(ctx, time.Millisecond, time.Hour, func(out printer) error {
 			n++
 			switch n {
 			case 1, 2, 3, 5:
-				fmt.Fprintln(a.Stdout, "one")
+				fmt.Fprintln(out.Stdout, "one")
 			case 4:
-				fmt.Fprintln(a.Stdout, "half")
+				fmt.Fprintln(out.Stdout, "half")
 				return errors.New("no leader")
 			case 6:
-				fmt.Fprintln(a.Stdout, "two")
+				fmt.Fprintln(out.Stdout, "two")
 			default:
 				cancel()
 			}
@@ -49,11 +49,11 @@ func TestWatch(t *testing.T) {
 func TestWatchFails(t *testing.T) {
 	a, _, _ := testApp(nil)
 	gone := errors.New("gone")
-	if err := a.watch(t.Context(), time.Millisecond, time.Hour, func(*App) error { return gone }); !errors.Is(err, gone) {
+	if err := a.printer().watch(t.Context(), time.Millisecond, time.Hour, func(printer) error { return gone }); !errors.Is(err, gone) {
 		t.Errorf("the first time: %v", err)
 	}
 	n := 0
-	err := a.watch(t.Context(), time.Millisecond, 0, func(*App) error {
+	err := a.printer().watch(t.Context(), time.Millisecond, 0, func(printer) error {
 		if n++; n > 1 {
 			return gone
 		}
