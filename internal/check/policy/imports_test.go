@@ -178,6 +178,12 @@ func forbidden(from, to string) string {
 	if under(to, "cmd/lam") && !under(from, "cmd/lam") {
 		return "the command line of lam, with its page and its figures, is in no other program"
 	}
+	if to == "batch" && !under(from, "cmd/lam") {
+		return "the entry of batch is for lam alone"
+	}
+	if underAny(to, []string{"batch/internal/commands", "batch/internal/proctool"}) && !slices.Contains([]string{"batch", "batch/internal/commands", to}, from) {
+		return "the packages that run a batch job know no command line"
+	}
 	if rest, ok := strings.CutPrefix(from, "lamd/pod/"); ok && under(to, "lamd/pod") {
 		if part, _, _ := strings.Cut(rest, "/"); !under(to, "lamd/pod/"+part) {
 			return "a part of the supervisor sees neither its owner nor another part; they meet in lamd/pod"
@@ -269,6 +275,11 @@ func TestForbidden(t *testing.T) {
 		{"batch/internal/ledger", "batch/internal/system", false},
 		{"batch/internal/ledger", "batch/internal/carry", true},
 		{"batch/internal/ledger", "pause", true},
+		{"cmd/lam/internal/cli", "batch", false},
+		{"cmd/lamd", "batch", true},
+		{"batch", "cmd/lam/internal/cli", true},
+		{"batch/internal/script", "batch/internal/commands", true},
+		{"batch/internal/commands", "scheduler", true},
 		{"lamd/images", "lamd", true},
 		{"lamd", "lamd/images", false},
 		{"lamd/images", "lamd/nodeapi", false},
