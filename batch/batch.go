@@ -15,8 +15,6 @@ package batch
 import (
 	"context"
 
-	"github.com/spf13/cobra"
-
 	"github.com/lampause/lampause/batch/internal/commands"
 	"github.com/lampause/lampause/batch/internal/step"
 	"github.com/lampause/lampause/internal/cmdline"
@@ -36,7 +34,7 @@ func (Product) RunStandIn(ctx context.Context, argv []string) (exit int, ran boo
 }
 
 // Commands returns the subcommands for lam.
-func (Product) Commands(in *cmdline.Invocation) []*cobra.Command { return commands.All(in) }
+func (Product) Commands(in *cmdline.Invocation) commands.Set { return commands.NewSet(in) }
 
 // Jobs returns the user's batch jobs for lam jobs, lam job and lam resume. A number for which clusterMayHave
 // is true names the cluster's job.

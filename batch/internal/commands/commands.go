@@ -6,20 +6,24 @@
 package commands
 
 import (
-	"slices"
-
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/batch/internal/proctool"
 	"github.com/lampause/lampause/internal/cmdline"
 )
 
-// All returns the commands, each in its group of lam --help.
-func All(in *cmdline.Invocation) []*cobra.Command {
-	return slices.Concat(
-		cmdline.SetGroup(cmdline.GroupRun, newSbatch(in), newProtect(in), newSrun(in), newBatch(in), proctool.Command()),
-		cmdline.SetGroup(cmdline.GroupControl, newClean(in)),
-		[]*cobra.Command{newHeir(in), newFollowStops()},
-		newScriptHelpers(),
-	)
+// Set is the commands for batch jobs.
+type Set struct {
+	Sbatch, Protect, Srun, Batch, Proc, Clean *cobra.Command
+
+	Hidden []*cobra.Command // that only lam itself calls
+}
+
+// NewSet returns the commands of an invocation.
+func NewSet(in *cmdline.Invocation) Set {
+	return Set{
+		Sbatch: newSbatch(in), Protect: newProtect(in), Srun: newSrun(in), Batch: newBatch(in),
+		Proc: proctool.Command(), Clean: newClean(in),
+		Hidden: append(newScriptHelpers(), newHeir(in), newFollowStops()),
+	}
 }

@@ -331,7 +331,7 @@ func TestDependenciesStayInTheirPackage(t *testing.T) {
 		{"lukechampine.com/blake3", []string{"image"}},
 		{"github.com/zeebo/xxh3", []string{"image", "internal/state/bulk", "internal/stream", "mpirun"}},
 		{"github.com/klauspost/compress", []string{"image", "mpirun"}},
-		{"github.com/spf13/cobra", []string{"batch", "internal/cmdline", "cmd/lam/internal/cli", "lamd", "mpirun"}},
+		{"github.com/spf13/cobra", []string{"batch/internal/commands", "batch/internal/proctool", "internal/cmdline", "cmd/lam/internal/cli", "lamd", "mpirun"}},
 		{"github.com/pelletier/go-toml", []string{"internal/config", "cmd/lam/internal/cli", "lamd"}},
 		{"gonum.org/v1/gonum", []string{"bench"}},
 		{"gonum.org/v1/plot", []string{"bench/report"}},

@@ -33,6 +33,7 @@ func TestErrorsAreOneLine(t *testing.T) {
 		want string
 	}{
 		{"nods", job.ExitUsage, `did you mean "nodes"?`},
+		{"s", job.ExitUsage, `did you mean "sbatch"?`},
 		{"zzzzzzzz", job.ExitUsage, `lam --help lists all`},
 		{"boot --loacl 3", job.ExitUsage, "did you mean --local?"},
 		{"boot --xyzzy", job.ExitUsage, "unknown flag: --xyzzy"},

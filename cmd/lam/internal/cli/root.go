@@ -51,15 +51,20 @@ func newRoot(a *App) *cobra.Command {
 	root.CompletionOptions.DisableDefaultCmd = true
 	group := func(title string, commands ...*cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: title, Title: "Commands " + title + ":"})
-		root.AddCommand(cmdline.SetGroup(title, commands...)...)
+		for _, c := range commands {
+			c.GroupID = title
+			root.AddCommand(c)
+		}
 	}
-	group(cmdline.GroupRun, newRun(a))
-	group(cmdline.GroupShow, newJobs(a), newJob(a), newAttach(a), newEvents(a), newWeb(a), newAside(a))
-	group(cmdline.GroupControl, newCheckpoint(a), newRestart(a), newSuspend(a), newResume(a), newVacate(a), newKill(a))
-	group(cmdline.GroupCluster, newBoot(a), newHalt(a), newNodes(a), newSpares(a), newGrow(a), newShrink(a), newDrain(a))
-	group(cmdline.GroupTry, newDoctor(a), newDemo(a), newBench(a), newFail(a), newRevive(a))
+	b := batch.Product{}.Commands(&a.Invocation)
+	// The order decides between equally good suggestions for an unknown command.
+	group("that run a program", b.Sbatch, b.Protect, newRun(a), b.Srun, b.Batch, b.Proc)
+	group("that show jobs", newJobs(a), newJob(a), newAttach(a), newEvents(a), newWeb(a), newAside(a))
+	group("that control a job", newCheckpoint(a), newRestart(a), newSuspend(a), newResume(a), newVacate(a), newKill(a), b.Clean)
+	group("for a cluster", newBoot(a), newHalt(a), newNodes(a), newSpares(a), newGrow(a), newShrink(a), newDrain(a))
+	group("that try lampause", newDoctor(a), newDemo(a), newBench(a), newFail(a), newRevive(a))
 	root.AddCommand(newVersion(a.printer()), newCompletion(a.printer()), newPrivate(a))
-	root.AddCommand(batch.Product{}.Commands(&a.Invocation)...)
+	root.AddCommand(b.Hidden...)
 	return root
 }
 
