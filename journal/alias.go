@@ -25,15 +25,15 @@ type alias struct {
 func findAliases(j *Journal) (all []alias) {
 	mounts, _ := procfs.Mounts(procfs.Self) // without /proc nothing is recorded
 	for _, v := range j.volumes {
-		own := slices.IndexFunc(mounts, func(m procfs.Mount) bool { return m.ID == v.mount })
-		if own < 0 || v.logOnly {
+		own := slices.IndexFunc(mounts, func(m procfs.Mount) bool { return m.ID == v.store.mount })
+		if own < 0 || v.store.logOnly {
 			continue
 		}
-		for _, dir := range v.dirs() {
+		for _, dir := range v.store.dirs() {
 			for i := range mounts {
 				if a, ok := aliasOf(dir, &mounts[own], &mounts[i]); ok {
 					all = append(all, a)
-					v.aliases.Store(a.mount, true)
+					v.store.aliases.Store(a.mount, true)
 				}
 			}
 		}
@@ -74,13 +74,4 @@ func unalias(j *Journal, d folder) (folder, bool) {
 		return d, false
 	}
 	return covered, true
-}
-
-// reaches reports whether the job's descriptors in a mount may be of files of a volume.
-func reaches(mount int, v *volume) bool {
-	if mount == v.mount {
-		return true
-	}
-	_, aliased := v.aliases.Load(mount)
-	return aliased
 }

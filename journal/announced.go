@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"crypto/rand"
 	"errors"
 	"math"
 	"os"
@@ -31,7 +30,7 @@ type parts struct {
 	kept         map[int64]uint64 // a bit for each block
 	firstMissing int64            // all blocks before it are kept
 
-	from, store *os.File // stay open on a volume that is alone; used under epoch.lockFile
+	from, store *os.File // stay open on a volume that is alone; used under Epoch.LockFile
 }
 
 // lacks returns the blocks [i, end) that hold n bytes at offset at, without the leading blocks that
@@ -65,7 +64,7 @@ func (e *epoch) lacks(id fileID, at, n int64) (p *parts, i, end int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if p = e.parts[id]; p != nil {
-		i, end = p.lacks(e.v.j.cfg.Block, at, n)
+		i, end = p.lacks(e.v.store.block, at, n)
 	}
 	return p, i, end
 }
@@ -105,11 +104,11 @@ func (j *Journal) IsNoted(link At, part func() (at, n int64, err error)) (bool, 
 	defer j.mu.RUnlock()
 	noted := true
 	for _, v := range j.volumes {
-		if !reaches(who.Mount, v) {
+		if !v.store.reaches(who.Mount) {
 			continue
 		}
 		id := idOf(who)
-		if v.ids != nil {
+		if v.store.ids != nil {
 			id = identifyBehind(v, link)
 		}
 		v.inEpoch(func(e *epoch) {
@@ -133,7 +132,7 @@ func identifyBehind(v *volume, link At) fileID {
 		return nothing
 	}
 	defer unix.Close(fd)
-	id, _, _ := v.at(fd).identify("") // nothing, then
+	id, _, _ := v.store.at(fd).identify("") // nothing, then
 	return id
 }
 
@@ -151,7 +150,7 @@ func (j *Journal) NoteWrite(fd int, at, n int64) error {
 func (j *Journal) NoteUnannounced(fd int) error { return j.onOpen(fd, (*epoch).keepAll) }
 
 // onOpen calls keep for an open file if it is a file of the epoch, even if it has lost its name or
-// was moved outside. The caller of keep has epoch.lockFile.
+// was moved outside. The caller of keep has Epoch.LockFile.
 func (j *Journal) onOpen(fd int, keep func(e *epoch, s *spot) error) error {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
@@ -161,8 +160,8 @@ func (j *Journal) onOpen(fd int, keep func(e *epoch, s *spot) error) error {
 	}
 	err = ErrOutside
 	for _, v := range j.volumes {
-		if reaches(mount, v) && !v.logOnly {
-			if err = v.onOpen(fd, keep); err != nil {
+		if v.store.reaches(mount) && !v.store.logOnly {
+			if err = v.onOpen(fd, j.classify, keep); err != nil {
 				return err
 			}
 		}
@@ -172,9 +171,9 @@ func (j *Journal) onOpen(fd int, keep func(e *epoch, s *spot) error) error {
 
 var errLeaseExpired = errors.New("a node stalled while it was saving the file, and its lease expired")
 
-func (v *volume) onOpen(fd int, keep func(e *epoch, s *spot) error) (err error) {
+func (v *volume) onOpen(fd int, classify func(*spot) error, keep func(e *epoch, s *spot) error) (err error) {
 	defer v.gate.Enter().Finish() // the write need not be waited for
-	s := &spot{dir: v.at(fd), lent: true, v: v}
+	s := &spot{dirEntry: dirEntry{dir: v.store.at(fd)}, lent: true, v: v}
 	if s.dir.path, err = pathOf(fd); err != nil {
 		return err
 	}
@@ -184,35 +183,35 @@ func (v *volume) onOpen(fd int, keep func(e *epoch, s *spot) error) (err error) 
 	v.inEpoch(func(e *epoch) {
 		defer v.late.changed(e)
 		defer e.commit(s)
-		if p, _, _ := e.lacks(s.file.id, 0, 0); p == nil && !e.meet(s) {
+		if p, _, _ := e.lacks(s.file.id, 0, 0); p == nil && !e.meet(s, classify) {
 			return
 		}
-		unlock := e.lockFile(s.file.id, true)
+		unlock := e.store.lockFile(s.file.id, true)
 		defer func() {
-			if !unlock() && e.hasBlocks(s.file.id) { // this node may have saved what another had already overwritten
-				e.lose(s.file.id, s.path(), errLeaseExpired)
+			if !unlock() && e.store.hasBlocks(s.file.id) { // this node may have saved what another had already overwritten
+				e.store.lose(s.file.id, s.path(), errLeaseExpired)
 			}
 		}()
 		err = keep(e, s)
 	})
-	if v.space.added.isNotable() {
-		v.space.ease()
+	if v.store.space.added.isNotable() {
+		v.store.space.ease()
 	}
 	return err
 }
 
 // meet precedes this node's first announced write to a file in the epoch, and reports whether it is a file of that.
-func (e *epoch) meet(s *spot) bool {
+func (e *epoch) meet(s *spot, classify func(*spot) error) bool {
 	id := s.file.id
 	watched := e.watcher.Writing(string(id))
-	if e.v.remote {
+	if e.v.store.remote {
 		askAgain(unix.AT_FDCWD, s.dir.path) // before it is opened again
 	}
-	old := e.has(record(inodes, id))
+	old := e.store.has(record(inodes, id))
 	for again := !old; again; { // another node has begun the epoch alone. A record of a file without a name would make it seem old
 		named, err := spotOf(s.dir.fd)
 		again = false
-		if err == nil && named.name != "" && e.v.j.classify(named) == nil && named.v == e.v && named.look(e.v.remote) == nil {
+		if err == nil && named.name != "" && classify(named) == nil && named.v == e.v && named.look(e.v.store.remote) == nil {
 			again = named.file.id != id || e.visit(named) != nil
 			old = named.old
 		}
@@ -230,8 +229,8 @@ func (e *epoch) meet(s *spot) bool {
 
 // keepAll keeps all of an open file.
 func (e *epoch) keepAll(s *spot) (err error) {
-	if s.file.is(unix.S_IFREG) && e.mustCopy(s.file.id) {
-		err = e.keepLocked(s)
+	if s.file.is(unix.S_IFREG) && e.store.mustCopy(s.file.id) {
+		err = e.store.keepLocked(&s.dirEntry)
 	}
 	if err == nil {
 		e.know(s.file.id, 0)
@@ -244,7 +243,7 @@ const runOfBlocks = 16
 
 // keepPart saves the blocks that hold a byte range of an open file.
 func (e *epoch) keepPart(s *spot, at, n int64) error {
-	id, cfg := s.file.id, &e.v.j.cfg
+	id, block := s.file.id, e.v.store.block
 	p, i, end := e.lacks(id, at, n)
 	if p == nil {
 		if err := e.chooseHowToKeep(s); err != nil {
@@ -255,14 +254,14 @@ func (e *epoch) keepPart(s *spot, at, n int64) error {
 	if i == end {
 		return nil
 	}
-	if (end-i-1)*cfg.Block > max(cfg.Largest, longestWrite) || !e.mustCopy(id) {
+	if (end-i-1)*block > max(e.v.store.largest, longestWrite) || !e.store.mustCopy(id) {
 		return e.keepAll(s)
 	}
-	if _, first, last := e.lacks(id, (i-1)*cfg.Block, 1); e.v.remote && i > 0 && first == last { // the file is written from beginning to end
-		end = max(end, min(i+runOfBlocks, (p.size-1)/cfg.Block+1))
+	if _, first, last := e.lacks(id, (i-1)*block, 1); e.v.store.remote && i > 0 && first == last { // the file is written from beginning to end
+		end = max(end, min(i+runOfBlocks, (p.size-1)/block+1))
 	}
-	if err := e.v.withRoom(func() error { return e.copyBlocks(s, p, i, end) }); err != nil {
-		e.lose(id, s.path(), err)
+	if err := e.v.store.withRoom(func() error { return e.copyBlocks(s, p, i, end) }); err != nil {
+		e.store.lose(id, s.path(), err)
 		e.know(id, 0)
 		return nil
 	}
@@ -276,38 +275,22 @@ func (e *epoch) keepPart(s *spot, at, n int64) error {
 // no blocks has another writer, whose changes are not announced.
 func (e *epoch) chooseHowToKeep(s *spot) error {
 	id := s.file.id
-	a, err := e.attributes(id)
-	if err != nil || !s.file.is(unix.S_IFREG) || !e.mustCopy(id) {
+	a, err := e.store.attributes(id)
+	if err != nil || !s.file.is(unix.S_IFREG) || !e.store.mustCopy(id) {
 		return e.keepAll(s)
 	}
-	if !e.has(record(blocks, id)) {
-		if a.size <= fewBlocks*e.v.j.cfg.Block || e.has(record(samples, id)) || e.shares(s) {
+	if !e.store.has(record(blocks, id)) {
+		if a.size <= fewBlocks*e.v.store.block || e.store.has(record(samples, id)) || e.store.shares(&s.dirEntry) {
 			return e.keepAll(s)
 		}
-		if err := e.v.withRoom(func() error { return e.v.j.disk.touch(e.dir.fd, record(blocks, id)) }); err != nil {
-			e.lose(id, s.path(), err)
+		if err := e.v.store.withRoom(func() error { return e.v.store.disk.touch(e.store.dir.fd, record(blocks, id)) }); err != nil {
+			e.store.lose(id, s.path(), err)
 			return e.keepAll(s)
 		}
-		e.sample(s) // at a rollback, samples reveal unannounced changes
+		e.store.sample(&s.dirEntry) // at a rollback, samples reveal unannounced changes
 	}
 	e.know(id, a.size)
 	return nil
-}
-
-// needsBlocks reports whether the file system cannot share blocks between files. If it can,
-// announcing writes gains nothing.
-func (v *volume) needsBlocks() bool {
-	if !v.clones.Load() && !v.cloneless.Load() {
-		tmp := "trash/" + rand.Text()
-		f, err := v.j.disk.create(v.place.fd, tmp, 0)
-		if err != nil {
-			return true
-		}
-		v.clones.Store(v.clone(f, v.count))
-		_ = f.Close()
-		_ = v.j.disk.unlink(v.place.fd, tmp) // else it is swept
-	}
-	return v.cloneless.Load() || !v.clones.Load()
 }
 
 // announce remembers until the next epoch that a file's contents depend on announced writes.
@@ -332,15 +315,15 @@ func (j *Journal) Suspect(writers func() []Writer) {
 
 // suspect is Suspect for the newest epoch that is older than before.
 func (v *volume) suspect(before job.Epoch, writers func() []Writer) {
-	all, _ := v.epochs()
+	all, _ := v.store.epochs()
 	if all = slices.DeleteFunc(all, func(n job.Epoch) bool { return n >= before }); len(all) == 0 {
 		return
 	}
 	n := all[len(all)-1]
-	if len(v.announced) == 0 && isEmpty(v.place.fd, epochName(n)+"/"+blocks) {
+	if len(v.announced) == 0 && isEmpty(v.store.place.fd, epochName(n)+"/"+blocks) {
 		return
 	}
-	e, err := v.open(n)
+	e, err := v.store.open(n)
 	if err != nil {
 		return // then it cannot be played back either
 	}
@@ -353,8 +336,8 @@ func (v *volume) suspect(before job.Epoch, writers func() []Writer) {
 		if err != nil {
 			continue // it is closed, or removed by another node
 		}
-		id, mount, _ := v.at(fd).identify("")
-		if reaches(mount, v) && (v.announced[id] || e.has(record(blocks, id))) && e.mustCopy(id) && !e.hasAll(id) {
+		id, mount, _ := v.store.at(fd).identify("")
+		if v.store.reaches(mount) && (v.announced[id] || e.has(record(blocks, id))) && e.mustCopy(id) && !e.hasAll(id) {
 			name, _ := readLink(unix.AT_FDCWD, procfs.OwnFD(fd))
 			e.warn(id, name+" has a descriptor whose writes are not seen: what was changed through it stays")
 		}

@@ -26,7 +26,7 @@ func TestOneNodePlays(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range steps {
 		j := journalOf(t, r.dir)
-		j.disk.before = func(op string) error {
+		j.env.disk.before = func(op string) error {
 			if op == "rename" {
 				steps[i]++
 			}
@@ -74,12 +74,12 @@ func TestSameClaim(t *testing.T) {
 	r.begin(1)
 	want := snapshot(t, r.dir)
 	r.unlink("a")
-	r.j.disk.before = killAt(8)
+	r.j.env.disk.before = killAt(8)
 	for range 2 {
 		if _, err := r.j.Back(t.Context(), 1, "a"); !errors.Is(err, errKilled) {
 			t.Fatal(err)
 		}
-		r.j.disk.before = nil
+		r.j.env.disk.before = nil
 	}
 	r.back(1, "b")
 	same(t, want, snapshot(t, r.dir))
@@ -93,9 +93,9 @@ func TestFormerLife(t *testing.T) {
 	r.j = journalOf(t, r.dir, local)
 	r.create("a", "a")
 	r.begin(1)
-	here := slices.IndexFunc(r.j.volumes, func(v *volume) bool { return v.covers(local) })
+	here := slices.IndexFunc(r.j.volumes, func(v *volume) bool { return v.store.covers(local) })
 	away := r.j.volumes[1-here]
-	r.ok(away.begin(t.Context(), 2))
+	r.ok(away.begin(t.Context(), 2, r.j.stores))
 	want := snapshot(t, r.dir)
 	r.unlink("a")
 	r.ok(os.WriteFile(filepath.Join(local, "b"), nil, 0o600))
@@ -104,7 +104,7 @@ func TestFormerLife(t *testing.T) {
 		t.Errorf("notes: %q", notes)
 	}
 	same(t, want, snapshot(t, r.dir))
-	if all, err := r.j.volumes[here].epochs(); err != nil || len(all) > 0 {
+	if all, err := r.j.volumes[here].store.epochs(); err != nil || len(all) > 0 {
 		t.Errorf("what was noted in the former life is still there: %d %v", all, err)
 	}
 }
@@ -113,7 +113,7 @@ func TestFormerLife(t *testing.T) {
 func TestWriters(t *testing.T) {
 	for _, remote := range []bool{false, true} {
 		r := newRig(t)
-		r.j.volumes[0].remote = remote
+		r.j.volumes[0].store.remote = remote
 		large := strings.Repeat("x", largestAtEpoch+1)
 		var open []*os.File
 		var w []Writer
@@ -276,22 +276,12 @@ func TestSeveralDirectories(t *testing.T) {
 	same(t, want, snapshot(t, parent))
 }
 
-func FuzzAttributes(f *testing.F) {
-	f.Add("100644 1000 1000 4096 1767225600.123456789 x")
-	f.Add("40755 0 0 0 -1.0")
-	f.Fuzz(func(t *testing.T, s string) {
-		if a, err := parseAttributes(s); err == nil && a.String() != s {
-			t.Errorf("%q was read as %q", s, a)
-		}
-	})
-}
-
 // TestJournalsRemoved has somebody clean up in the middle of a job.
 func TestJournalsRemoved(t *testing.T) {
 	r := newRig(t)
 	r.create("a", "a")
 	r.begin(1)
-	r.ok(os.RemoveAll(r.j.volumes[0].place.path))
+	r.ok(os.RemoveAll(r.j.volumes[0].store.place.path))
 	r.create("b", "b")
 	r.unlink("a")
 	r.j.volumes[0].forget()
@@ -317,7 +307,7 @@ func TestNoExchange(t *testing.T) {
 	r.mkdir("d")
 	r.begin(1)
 	want := snapshot(t, r.dir)
-	r.j.disk.before = func(op string) error {
+	r.j.env.disk.before = func(op string) error {
 		if op == "exchange" {
 			return unix.EINVAL
 		}

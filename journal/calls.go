@@ -134,14 +134,14 @@ func (j *Journal) open(at At, flags int, mode uint32, announce *bool) (int, erro
 	return fd, err
 }
 
-// needsBlocks is volume.needsBlocks for the volume of an open file.
+// needsBlocks is Volume.NeedsBlocks for the volume of an open file.
 func (j *Journal) needsBlocks(fd int) bool {
 	_, mount, _ := identify(fd, "") // else it has none
 	j.mu.RLock()
 	defer j.mu.RUnlock()
 	for _, v := range j.volumes {
-		if reaches(mount, v) {
-			return v.needsBlocks()
+		if v.store.reaches(mount) {
+			return v.store.needsBlocks()
 		}
 	}
 	return false

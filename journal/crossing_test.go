@@ -135,8 +135,8 @@ func TestResultsMovedFromTemporarySpace(t *testing.T) {
 
 func TestInputThatCannotBeCopiedIsLinked(t *testing.T) {
 	r, temp := withTemp(t, privateTemp, true)
-	r.j.cfg.Largest = 1
-	r.j.volumes[0].cloneless.Store(true)
+	r.j.env.largest = 1
+	r.j.volumes[0].store.cloneless.Store(true)
 	r.begin(1)
 	r.move(r.at("file").Name, temp("file"))
 	r.ok(os.RemoveAll(temp("")))
@@ -205,9 +205,9 @@ func TestRandomCrossings(t *testing.T) {
 			}
 			if rng.IntN(3) == 0 {
 				t.Log("killed")
-				r.j.disk.before = killAt(1 + rng.IntN(30))
+				r.j.env.disk.before = killAt(1 + rng.IntN(30))
 				_, _ = r.j.Back(t.Context(), 1, "killed")
-				r.j.disk.before = nil
+				r.j.env.disk.before = nil
 			}
 			r.backAgain("a", temp(""), want)
 		})
@@ -219,7 +219,7 @@ func TestOtherNameInTemporarySpace(t *testing.T) {
 		r, temp := withTemp(t, privateTemp, true)
 		r.create("input", noise(2<<20))
 		r.begin(1)
-		r.j.volumes[0].inEpoch(func(e *epoch) { e.copied.Store(copied) })
+		r.j.volumes[0].inEpoch(func(e *epoch) { e.store.copied.Store(copied) })
 		want := snapshot(t, r.dir)
 		r.ok(r.j.Link(r.at("input"), At{Dir: unix.AT_FDCWD, Name: temp("input")}, 0))
 		r.unlink("input")

@@ -1,9 +1,8 @@
 package journal
 
 import (
-	"crypto/rand"
 	"fmt"
-	"os"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -11,43 +10,33 @@ import (
 	"github.com/lampause/lampause/journal/internal/gate"
 )
 
-// Entries beside the epochs.
-const (
-	// lock is a file that every recording process has open. At a new epoch and after a rollback a new file replaces it.
-	// The old one is marked as retired by a non-zero length, because a file server keeps the names of open files.
-	// Processes of format 1 lock it for each change.
-	lock = "lock"
-	// peers is the directory of package gate. Its time of last change is that of a node's last turn.
-	peers = "peers"
-)
-
 const remoteTick = 50 * time.Millisecond
 
 // tick is how often pending calls and closed files are looked at.
 func (v *volume) tick() time.Duration {
-	if v.remote {
+	if v.store.remote {
 		return remoteTick
 	}
 	return 10 * time.Millisecond
 }
 
-// openGate follows furnish.
-func (v *volume) openGate() {
-	cfg := gate.Config{Tick: v.tick(), Patience: v.j.patience, Switches: &v.j.switches, Sync: v.sync, Lost: func() {
-		v.advise(v.place.path + ": a node that seems to be lost was changing files: those that several nodes change at the same moment may not go back")
+// openGate follows Furnish.
+func (v *volume) openGate(alone bool, switches *atomic.Uint64) {
+	cfg := gate.Config{Tick: v.tick(), Patience: v.store.patience, Switches: switches, Sync: v.sync, Lost: func() {
+		v.store.report.advise(v.store.place.path + ": a node that seems to be lost was changing files: those that several nodes change at the same moment may not go back")
 	}}
 	cfg.Expired = func() {
-		v.tell(v.place.path + ": a node stalled while it was changing files, and its lease expired: after a rollback, check the files that several nodes change")
+		v.store.report.tell(v.store.place.path + ": a node stalled while it was changing files, and its lease expired: after a rollback, check the files that several nodes change")
 	}
-	if v.alone = v.j.cfg.Alone && !v.remote; !v.alone {
-		cfg.Peers = func() gate.Dir { return gate.Dir{FD: v.peers.fd} }
+	if v.store.alone = alone && !v.store.remote; !v.store.alone {
+		cfg.Peers = func() gate.Dir { return gate.Dir{FD: v.store.peers.fd} }
 	}
 	v.gate = gate.New(cfg)
 }
 
 // everywhere is the exclusion of all other calls.
 func (v *volume) everywhere() exclusion {
-	if v.alone {
+	if v.store.alone {
 		return thisNode
 	}
 	return allNodes
@@ -55,7 +44,7 @@ func (v *volume) everywhere() exclusion {
 
 // recordCost is the number of inodes that a frequent record takes.
 func (v *volume) recordCost() int64 {
-	if v.alone {
+	if v.store.alone {
 		return 0
 	}
 	return 1
@@ -65,7 +54,7 @@ func (v *volume) recordCost() int64 {
 func (v *volume) sync() {
 	v.switching.Lock()
 	defer v.switching.Unlock()
-	if v.lock == nil || v.e == nil || !v.remote {
+	if v.lock == nil || v.e == nil || !v.store.remote {
 		return
 	}
 	var st unix.Statx_t
@@ -84,8 +73,8 @@ func (v *volume) sync() {
 
 // announceBarrier makes other nodes distrust their caches at their next sync.
 func (v *volume) announceBarrier() {
-	if v.remote {
-		_ = unix.UtimesNanoAt(v.place.fd, lock, nil, 0) // else they see the change within a minute
+	if v.store.remote {
+		_ = unix.UtimesNanoAt(v.store.place.fd, lock, nil, 0) // else they see the change within a minute
 	}
 }
 
@@ -102,7 +91,7 @@ func (v *volume) current() *epoch {
 		err = v.findNewest()
 	}
 	if err != nil { // the journals were removed: no reason for a program to fail
-		v.tell(fmt.Sprintf("%s: files do not go back until the next checkpoint: %v", v.place.path, err))
+		v.store.report.tell(fmt.Sprintf("%s: files do not go back until the next checkpoint: %v", v.store.place.path, err))
 		v.known = true
 	}
 	if v.e != nil {
@@ -124,13 +113,13 @@ func (v *volume) findNewest() error {
 	if v.known {
 		return nil
 	}
-	lock, err := v.openFile(lock) // before the epochs are listed
+	lock, err := v.store.openFile(lock) // before the epochs are listed
 	if err != nil {
 		return err
 	}
-	all, err := v.epochs()
+	all, err := v.store.epochs()
 	if err == nil && len(all) > 0 {
-		if v.e, err = v.open(all[len(all)-1]); err == nil {
+		if v.e, err = v.openToRecord(all[len(all)-1]); err == nil {
 			v.lock = lock
 			err = v.e.prepare()
 		}
@@ -155,12 +144,7 @@ func (v *volume) forgetLocked() {
 	}
 	v.lock.Close()
 	v.e, v.known, v.lock = nil, false, nil
-	v.opening.Lock()
-	defer v.opening.Unlock()
-	for _, e := range v.opened {
-		e.close()
-	}
-	clear(v.opened)
+	v.store.closeEpochs()
 }
 
 // quiesce finishes the pending calls, and logs the files that the job has closed. All processes are frozen.
@@ -173,46 +157,13 @@ func (v *volume) quiesce() {
 	}
 }
 
-// openFile opens or creates a file beside the journals. Another node may have replaced the file,
-// which this node would otherwise not see for some time.
-func (v *volume) openFile(name string) (*os.File, error) {
-	if v.remote {
-		_, _ = fresh(v.place.fd, "")
-	}
-	return v.j.disk.create(v.place.fd, name, 0)
-}
-
-// isRetired takes a flag of statx(2) that says whether a file server is asked.
-func isRetired(f *os.File, sync int) bool {
-	var st unix.Statx_t
-	err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH|sync, unix.STATX_NLINK|unix.STATX_SIZE, &st)
-	return err != nil || st.Nlink == 0 || st.Size > 0
-}
-
-// retire replaces the lock file, which makes all processes check which epoch is the newest.
-func (v *volume) retire() error {
-	old, err := v.openFile(lock)
-	if err != nil {
-		return err
-	}
-	defer old.Close()
-	d, tmp := v.j.disk, lock+"-"+rand.Text()
-	if err = d.touch(v.place.fd, tmp); err == nil {
-		err = d.rename(v.place.fd, tmp, v.place.fd, lock, 0)
-	}
-	if err == nil {
-		err = d.truncate(old, 1)
-	}
-	return err
-}
-
 // standStill waits until no call is being recorded, and blocks new calls until goOn is called.
 func (j *Journal) standStill() (goOn func()) {
-	j.stands.Add(1)
+	j.env.stands.Add(1)
 	j.mu.Lock()
 	j.dirs.clear()
 	return func() {
 		j.mu.Unlock()
-		j.stands.Add(-1)
+		j.env.stands.Add(-1)
 	}
 }

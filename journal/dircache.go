@@ -73,7 +73,7 @@ func (c *dirCache) find(n call.Name, switches uint64) (*spot, dirKey) {
 		return nil, key
 	}
 	d.users.Add(1)
-	return &spot{dir: d.folder, name: last, cached: d}, key
+	return &spot{dirEntry: dirEntry{dir: d.folder, name: last}, cached: d}, key
 }
 
 // add takes the directory of a spot that was found while Journal.switches had some value.

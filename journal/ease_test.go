@@ -25,10 +25,10 @@ func TestEaseTakesNothingFromOthers(t *testing.T) {
 	r.begin(1)
 	want := snapshot(t, r.dir)
 	r.unlink("old")
-	q.bytes, r.j.patience = 2<<20, 0
+	q.bytes, r.j.env.patience = 2<<20, 0
 
-	r.ok(os.Truncate(in(other.place.fd, playing), 1))
-	v.space.ease()
+	r.ok(os.Truncate(in(other.store.place.fd, playing), 1))
+	v.store.space.ease()
 	if notes := r.back(1, "a"); len(notes) > 0 {
 		t.Errorf("given up: %q", notes)
 	}
@@ -40,7 +40,7 @@ func TestEmptiedOnServer(t *testing.T) {
 	r := newRig(t)
 	r.create("a", "contents")
 	r.begin(1)
-	r.j.quick, r.j.volumes[0].remote = 0, true
+	r.j.env.quick, r.j.volumes[0].store.remote = 0, true
 	was, err := look(unix.AT_FDCWD, r.dir+"/a")
 	r.ok(err)
 	r.create("a", "")
@@ -60,7 +60,7 @@ func TestGivenUpFileWasReplaced(t *testing.T) {
 	r.begin(2)
 	r.ok(r.j.Chmod(r.at("state"), 0o640, 0))
 	q.bytes = 4 << 20
-	r.j.volumes[0].space.ease()
+	r.j.volumes[0].store.space.ease()
 	for _, claim := range []string{"a", "b"} {
 		if notes := r.back(1, claim); len(notes) != 2 {
 			t.Errorf("notes: %q", notes)
@@ -80,12 +80,15 @@ type share struct {
 
 func (*share) Find() {}
 
-func (s *share) used() (sum amount) {
+// usage is what files take of a share.
+type usage struct{ bytes, files int64 }
+
+func (s *share) used() (sum usage) {
 	seen := map[uint64]bool{}
 	_ = filepath.WalkDir(s.dir, func(name string, _ fs.DirEntry, _ error) error {
 		var st unix.Stat_t
 		if unix.Lstat(name, &st) == nil && !seen[st.Ino] {
-			seen[st.Ino], sum = true, sum.plus(amount{st.Blocks * 512, 1})
+			seen[st.Ino], sum = true, usage{sum.bytes + st.Blocks*512, sum.files + 1}
 		}
 		return nil
 	})
@@ -108,7 +111,7 @@ func (r *rig) limit(j *Journal, bytes, files int64) *share {
 	j.stop()
 	j.watching.Wait()
 	s := &share{dir: filepath.Dir(r.dir), bytes: bytes, files: files}
-	j.volumes[0].space.quota = s
+	j.volumes[0].store.space.quota = s
 	return s
 }
 
@@ -192,7 +195,7 @@ func TestAllGivenUp(t *testing.T) {
 	r.begin(2)
 	r.create("a", "3")
 	q.files = q.used().files + 1
-	r.j.volumes[0].space.ease()
+	r.j.volumes[0].store.space.ease()
 	if left := q.files - q.used().files; left < 20 {
 		t.Errorf("room for %d files", left)
 	}
@@ -233,38 +236,12 @@ func TestUnseenQuota(t *testing.T) {
 	r := newRig(t)
 	r.limit(r.j, 0, 0).err = errors.New("nobody tells")
 	v := r.j.volumes[0]
-	v.remote = true
+	v.store.remote = true
 	for _, want := range []int{0, 1, 0} {
-		v.space.added.add(60<<20, 1)
-		v.space.ease()
-		if told := v.lost(); len(told) != want || want > 0 && !strings.HasSuffix(told[0], "leave room for that, as nobody tells") {
+		v.store.space.added.add(60<<20, 1)
+		v.store.space.ease()
+		if told := v.store.report.lost(); len(told) != want || want > 0 && !strings.HasSuffix(told[0], "leave room for that, as nobody tells") {
 			t.Errorf("told: %q", told)
-		}
-	}
-}
-
-func TestMeasuredAgain(t *testing.T) {
-	const mib = 1 << 20
-	at := func(bytes, files int64) room {
-		return room{Room: quota.Room{Bytes: quota.Limit{Free: bytes, All: 2000 * mib}, Files: quota.Limit{Free: files, All: 1 << 20}}}
-	}
-	large := amount{100 * mib, 10000}
-	for name, c := range map[string]struct {
-		m     *measured
-		now   room
-		holds bool
-	}{
-		"never measured":          {nil, at(1000*mib, 50000), false},
-		"a full disk stays so":    {&measured{taken: large, room: at(0, 50000)}, at(0, 50000), true},
-		"far from short":          {&measured{taken: large, room: at(1000*mib, 50000), added: amount{99 * mib, 9}}, at(700*mib, 45000), true},
-		"half of the bytes":       {&measured{taken: large, room: at(1000*mib, 50000)}, at(600*mib, 50000), false},
-		"half of the files":       {&measured{taken: large, room: at(1000*mib, 50000)}, at(1000*mib, 30000), false},
-		"removed files are kept":  {&measured{taken: large, room: at(1000*mib, 50000), added: amount{400 * mib, 1}}, at(1000*mib, 50000), false},
-		"in the reserve":          {&measured{taken: large, room: at(150*mib, 50000), added: amount{mib, 1}}, at(150*mib, 50000), false},
-		"small, and a large file": {&measured{taken: amount{mib, 30}, room: at(1000*mib, 50000), added: amount{mib, 1}}, at(1000*mib, 50000), false},
-	} {
-		if got := c.m.holds(c.now); got != c.holds {
-			t.Errorf("%s: holds: %v", name, got)
 		}
 	}
 }
@@ -287,9 +264,9 @@ func TestInUse(t *testing.T) {
 		r.create("a", "2")
 		r.ok(other.Flush(t.Context()))
 		is(false, "after Flush")
-		r.j.disk.before = func(op string) error {
+		r.j.env.disk.before = func(op string) error {
 			if op == "truncate" { // the claim is made, and no file is back yet
-				r.j.disk.before = nil
+				r.j.env.disk.before = nil
 				_, err := other.Back(t.Context(), 1, claim)
 				r.ok(err)
 				is(false, "while another node plays")
@@ -321,10 +298,10 @@ func TestGivenUpUnderTheWayBack(t *testing.T) {
 	begin(1, "")
 	r.unlink("a")
 	begin(2, "/work/a could not be kept")
-	command.disk.before = func(op string) error {
+	command.env.disk.before = func(op string) error {
 		if op == "create" { // the mark
-			command.disk.before, q.files = nil, 1
-			r.j.volumes[0].space.ease()
+			command.env.disk.before, q.files = nil, 1
+			r.j.volumes[0].store.space.ease()
 		}
 		return nil
 	}

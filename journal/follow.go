@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/job"
 )
@@ -108,10 +107,10 @@ func (j *Journal) classify(s *spot) error {
 	}
 	for _, v := range j.volumes {
 		switch {
-		case v.mount != s.dir.mount:
-		case below(name, v.place.path) && s.name != "":
+		case v.store.mount != s.dir.mount:
+		case below(name, v.store.place.path) && s.name != "":
 			return errInJournal
-		case below(name, v.place.path), v.inRoots(name):
+		case below(name, v.store.place.path), v.store.inRoots(name):
 			s.v = v
 			return s.within(v)
 		}
@@ -121,12 +120,12 @@ func (j *Journal) classify(s *spot) error {
 	}
 	if s.original == nil && s.name != "" {
 		if d, ok := unalias(j, s.dir); ok {
-			*s = spot{dir: d, name: s.name, slashed: s.slashed, opened: s.opened, original: new(*s)}
+			*s = spot{dirEntry: dirEntry{dir: d, name: s.name}, slashed: s.slashed, opened: s.opened, original: new(*s)}
 			return j.classify(s)
 		}
 	}
 	for _, v := range j.volumes {
-		if v.mount == s.dir.mount && job.Within(name, v.followed) {
+		if v.store.mount == s.dir.mount && job.Within(name, v.store.followed) {
 			s.v, s.followed = v, true
 			return s.within(v)
 		}
@@ -145,7 +144,7 @@ func (f *follower) worthFollowing(s *spot) bool {
 	if aside.Disposable(name) || below(name, mask.Spool) || strings.Contains(name, "/"+PlacePrefix) || strings.Contains(name, "/"+aside.Prefix) {
 		return false
 	}
-	return f.j.scratch == nil || !f.j.scratch.Temporary(strings.TrimSuffix(name, " (deleted)"))
+	return f.j.outside.scratch == nil || !f.j.outside.scratch.Temporary(strings.TrimSuffix(name, " (deleted)"))
 }
 
 func (f *follower) isJournaled(name string) bool {
@@ -183,7 +182,7 @@ func (f *follower) followLocked(dir string) {
 			other.close()
 			return true
 		}
-		return slices.ContainsFunc(f.j.volumes, func(v *volume) bool { return v.mount == d.mount && job.Within(dir, v.followed) })
+		return slices.ContainsFunc(f.j.volumes, func(v *volume) bool { return v.store.mount == d.mount && job.Within(dir, v.store.followed) })
 	}
 	if err == nil && len(f.j.volumes) > 0 && tellsApart(d) == nil && (covered() || f.add(d) == nil && covered()) {
 		return
@@ -200,13 +199,13 @@ func (f *follower) add(d folder) error {
 	if !isRemote(d) {
 		t.boot = bootID()
 	}
-	if i := slices.IndexFunc(f.j.volumes, func(v *volume) bool { return v.takesFilesOf(d) }); i >= 0 {
-		t.place = f.j.volumes[i].place.path
+	if i := slices.IndexFunc(f.j.volumes, func(v *volume) bool { return v.store.takesFilesOf(d) }); i >= 0 {
+		t.place = f.j.volumes[i].store.place.path
 	} else if err := f.addPlace(&t, d); err != nil {
 		return err
 	}
-	for _, place := range []string{t.place, f.j.volumes[0].place.path} { // in this order, as the second one announces it
-		if err := f.j.disk.symlink(t.String(), unix.AT_FDCWD, path.Join(place, t.link())); err != nil && !errors.Is(err, unix.EEXIST) {
+	for _, place := range []string{t.place, f.j.volumes[0].store.place.path} { // in this order, as the second one announces it
+		if err := f.j.env.disk.symlink(t.String(), unix.AT_FDCWD, path.Join(place, t.link())); err != nil && !errors.Is(err, unix.EEXIST) {
 			return err
 		}
 	}
@@ -221,17 +220,17 @@ func (f *follower) addPlace(t *followedTree, d folder) error {
 		root.close()
 	}
 	t.place = path.Join(t.root, PlacePrefix+f.j.cfg.Key+"-"+digest(t.root)[:8]) // a copy that the job stages out must not pass for another journal
-	if err := f.j.disk.mkdir(unix.AT_FDCWD, t.place); err != nil {
+	if err := f.j.env.disk.mkdir(unix.AT_FDCWD, t.place); err != nil {
 		return err
 	}
 	v, err := f.attachPlace(t.place)
 	if err != nil {
 		return err
 	}
-	wanted, err := f.j.volumes[0].epochs()
+	wanted, err := f.j.volumes[0].store.epochs()
 	for _, n := range wanted {
-		if err == nil && !v.has(n) {
-			if err = v.make(n); v.has(n) { // another node may be quicker
+		if err == nil && !v.store.has(n) {
+			if err = v.store.make(n); v.store.has(n) { // another node may be quicker
 				err = nil
 			}
 		}
@@ -246,20 +245,20 @@ func (f *follower) attachPlace(name string) (*volume, error) {
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(f.j.volumes, func(v *volume) bool { return v.place.path == place.path }); i >= 0 {
+	if i := slices.IndexFunc(f.j.volumes, func(v *volume) bool { return v.store.place.path == place.path }); i >= 0 {
 		place.close()
 		return f.j.volumes[i], nil
 	}
 	v := f.j.newVolume(place.mount)
-	v.place = place
-	if err = v.furnish(); err == nil {
-		err = v.activate()
+	v.store.place = place
+	if err = v.store.furnish(); err == nil {
+		err = v.activate(f.j.cfg.Alone, &f.j.switches)
 	}
 	if err != nil {
 		v.close()
 		return nil, err
 	}
-	f.j.volumes = append(f.j.volumes, v)
+	f.j.addVolume(v)
 	return v, nil
 }
 
@@ -267,14 +266,14 @@ func (f *follower) attachPlace(name string) (*volume, error) {
 // should be here, and is not. The caller has j.mu for writing.
 func (f *follower) attach() (lost []followedTree) {
 	for i := 0; i < len(f.j.volumes); i++ {
-		for _, t := range treesIn(f.j.volumes[i].place.path) {
+		for _, t := range treesIn(f.j.volumes[i].store.place.path) {
 			v, err := f.attachPlace(t.place)
 			if err != nil && (t.boot == "" || t.boot == bootID()) {
 				lost = append(lost, t)
 			}
-			if err == nil && !slices.Contains(v.followed, t.root) {
-				v.followed = append(v.followed, t.root)
-				_ = v.publishRoot(t.root, digest(t.root)) // else other jobs do not notice this one
+			if err == nil && !slices.Contains(v.store.followed, t.root) {
+				v.store.followed = append(v.store.followed, t.root)
+				_ = v.store.publishRoot(t.root, digest(t.root)) // else other jobs do not notice this one
 			}
 		}
 	}
@@ -299,8 +298,3 @@ func rootOf(d folder) string {
 	}
 	return root
 }
-
-var bootID = sync.OnceValue(func() string {
-	boot, _ := procfs.BootID() // without it the directory alone decides
-	return boot[:min(len(boot), 8)]
-})

@@ -98,7 +98,7 @@ func TestLostJournalOfAnotherMountIsNamed(t *testing.T) {
 	own, there := following(t, mountTmpfs(t, "size=8m"))
 	own.begin(1)
 	there.create("a", "new")
-	place := own.j.volumes[1].place.path
+	place := own.j.volumes[1].store.place.path
 	own.ok(own.j.Close())
 	own.ok(os.RemoveAll(place))
 	if got, err := Conflicts(own.j.cfg, 1); err != nil || len(got) != 1 || got[0].Path != place {
@@ -124,10 +124,12 @@ func TestHandlesThatChangeAtARename(t *testing.T) {
 		r := &rig{T: t, dir: filepath.Join(t.TempDir(), "work")}
 		r.ok(os.Mkdir(r.dir, 0o755))
 		var err error
-		r.j, err = open(&Journal{cfg: Config{Dirs: []string{r.dir}, Key: "test", Block: 16}, handles: movingHandles})
+		j := newJournal(Config{Dirs: []string{r.dir}, Key: "test", Block: 16}, false)
+		j.env.handles = movingHandles
+		r.j, err = open(j)
 		r.ok(err)
 		t.Cleanup(func() { r.ok(r.j.Close()) })
-		if ids, err := readLink(r.j.volumes[0].place.fd, idsLink); ids != byInode {
+		if ids, err := readLink(r.j.volumes[0].store.place.fd, "ids"); ids != "inode" {
 			t.Fatalf("the probe chose %q, %v", ids, err)
 		}
 		return r
@@ -138,7 +140,7 @@ func TestHandlesThatChangeAtARename(t *testing.T) {
 func TestThousandsOfOpenFiles(t *testing.T) {
 	const n = 2000
 	r := newRig(t)
-	r.j.volumes[0].remote = true
+	r.j.volumes[0].store.remote = true
 	var logs []*os.File
 	var writers []Writer
 	for i := range n {
@@ -181,7 +183,7 @@ func TestDirectoryWithTwoPaths(t *testing.T) {
 		own.ok(os.Mkdir(paths[0], 0o755))
 		own.ok(unix.Mount(paths[0], paths[1], "", unix.MS_BIND, ""))
 		unmountLater(t, paths[1])
-		own.j.volumes[0].cloneless.Store(true) // as tmpfs is
+		own.j.volumes[0].store.cloneless.Store(true) // as tmpfs is
 		a.create("log", "old")
 		a.create("table", noise(4000))
 		own.begin(1)

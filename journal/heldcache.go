@@ -18,11 +18,11 @@ const heldPrefix = "held-"
 func listHeldCaches(j *Journal, n job.Epoch, writers []Writer) {
 	var held []string
 	for _, w := range writers {
-		for name := w.path(); aside.IsCache(name) && (j.scratch == nil || !j.scratch.Temporary(name)); name = path.Dir(name) {
+		for name := w.path(); aside.IsCache(name) && (j.outside.scratch == nil || !j.outside.scratch.Temporary(name)); name = path.Dir(name) {
 			held = append(held, name)
 		}
 	}
-	writePaths(j, n, heldPrefix, held)
+	j.stores.writePaths(n, heldPrefix, held)
 }
 
 // coverHeldCache reports whether the call removes such a name, which is covered from now on.

@@ -16,7 +16,7 @@ func (e *epoch) putInstead(s *spot) bool {
 	f := s.file
 	const special = unix.STATX_ATTR_COMPRESSED | unix.STATX_ATTR_IMMUTABLE | unix.STATX_ATTR_APPEND |
 		unix.STATX_ATTR_NODUMP | unix.STATX_ATTR_ENCRYPTED | unix.STATX_ATTR_VERITY
-	if e.v.remote || !f.last() || f.st.Attributes&special != 0 {
+	if e.v.store.remote || !f.last() || f.st.Attributes&special != 0 {
 		return false
 	}
 	old, err := os.Open(in(s.dir.fd, s.name))
@@ -30,18 +30,18 @@ func (e *epoch) putInstead(s *spot) bool {
 	}
 	defer func() { _, _ = unix.FcntlInt(old.Fd(), unix.F_SETLEASE, unix.F_UNLCK) }()
 	e.commit(s)
-	d, tmp := e.v.j.disk, record(copying, f.id+".new")
-	if e.makeLike(tmp, s, f) != nil || d.link(s.dir.fd, s.name, e.dir.fd, record(files, f.id)) != nil {
-		_ = d.unlink(e.dir.fd, tmp)
+	d, tmp := e.v.store.disk, record(copying, f.id+".new")
+	if e.makeLike(tmp, s, f) != nil || d.link(s.dir.fd, s.name, e.store.dir.fd, record(files, f.id)) != nil {
+		_ = d.unlink(e.store.dir.fd, tmp)
 		return false
 	}
 	var dir unix.Stat_t
-	if unix.Fstatat(s.dir.fd, "", &dir, unix.AT_EMPTY_PATH) != nil || d.rename(e.dir.fd, tmp, s.dir.fd, s.name, 0) != nil {
-		_ = d.unlink(e.dir.fd, tmp)
-		_ = d.unlink(e.dir.fd, record(files, f.id))
+	if unix.Fstatat(s.dir.fd, "", &dir, unix.AT_EMPTY_PATH) != nil || d.rename(e.store.dir.fd, tmp, s.dir.fd, s.name, 0) != nil {
+		_ = d.unlink(e.store.dir.fd, tmp)
+		_ = d.unlink(e.store.dir.fd, record(files, f.id))
 		return false
 	}
-	e.v.space.added.add(f.takes(), 1)
+	e.v.store.space.added.add(f.takes(), 1)
 	// Truncation leaves the directory's mtime alone. Only the owner can set it back.
 	_ = unix.UtimesNanoAt(unix.AT_FDCWD, procfs.OwnFD(s.dir.fd), []unix.Timespec{{Nsec: unix.UTIME_OMIT}, dir.Mtim}, 0)
 	return true
@@ -49,9 +49,9 @@ func (e *epoch) putInstead(s *spot) bool {
 
 // makeLike makes an empty file with the owner, mode and extended attributes of another.
 func (e *epoch) makeLike(name string, s *spot, f file) error {
-	d := e.v.j.disk
-	_ = d.unlink(e.dir.fd, name)
-	file, err := d.create(e.dir.fd, name, unix.O_EXCL)
+	d := e.v.store.disk
+	_ = d.unlink(e.store.dir.fd, name)
+	file, err := d.create(e.store.dir.fd, name, unix.O_EXCL)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
 
@@ -59,37 +58,27 @@ func (c Config) filled() Config {
 // calling thread, with its rights and umask, and note the previous state first. Their errors are
 // those of the system call, as a unix.Errno, or ErrOutside.
 type Journal struct {
-	lossTracker
-
 	writes    lazyWriteLog
 	movedLogs sync.Map // the paths that this node has renamed a Log to
 
-	outsideNames outsideNames
-	scratch      *scratchdir.Names // nil without TrackScratch
+	outside outsideTracker
 
 	cfg     Config
-	disk    disk
-	handles identifier // for tests; nil: those of the file system
+	env     environment
 	volumes []*volume
+	stores  diskVolumes // of volumes, in the same order
 	dirs    dirCache
-	quick   int64   // files up to this size are simply copied
-	found   bool    // opened by Find
 	last    *answer // result of the last Back
 
-	onConflict job.OnConflict  // of the last RollBack
-	settled    map[string]bool // likewise
-
-	changedScratch []string // likewise
+	onConflict job.OnConflict // of the last RollBack
+	outcome    outsideOutcome // likewise
 
 	trees    follower
-	buffers  sync.Pool     // for blocks
 	switches atomic.Uint64 // as in gate.Config
 
 	// Calls hold mu for reading; operations that need all processes frozen hold it for writing.
-	mu       sync.RWMutex
-	stands   atomic.Int32   // how many hold it for writing, or wait for that
-	patience time.Duration  // with a node that shows no sign of life
-	wg       sync.WaitGroup // removals in the background
+	mu sync.RWMutex
+	wg sync.WaitGroup // removals in the background
 
 	stop     func() // ends watching
 	watching sync.WaitGroup
@@ -122,14 +111,25 @@ type Writer struct {
 // file system.
 //
 // Expected errors: one that names the directory that cannot be covered, and why.
-func Open(cfg Config) (*Journal, error) { return open(&Journal{cfg: cfg}) }
+func Open(cfg Config) (*Journal, error) { return open(newJournal(cfg, false)) }
+
+// newJournal returns a journal without volumes. found says that it creates none.
+func newJournal(cfg Config, found bool) *Journal {
+	cfg = cfg.filled()
+	j := &Journal{cfg: cfg, stop: func() {}}
+	j.env = environment{
+		key: cfg.Key, configDirs: cfg.Dirs, exempt: cfg.Exempt, largest: cfg.Largest, block: cfg.Block, asideLimit: cfg.AsideLimit,
+		found: found, pathOfRoot: j.dirs.pathOfRoot,
+	}
+	j.trees.j = j
+	return j
+}
 
 func open(j *Journal) (*Journal, error) {
 	if err := CheckVersion(j.cfg); err != nil {
 		return nil, err
 	}
-	j.cfg, j.trees.j = j.cfg.filled(), j
-	j.quick, j.patience, j.stop = 1<<20, 5*time.Second, func() {}
+	j.env.quick, j.env.patience = 1<<20, 5*time.Second
 	if err := j.cover(); err != nil {
 		_ = j.Close()
 		return nil, err
@@ -156,27 +156,27 @@ func (j *Journal) Begin(ctx context.Context, epoch, oldest job.Epoch, writers []
 		v.quiesce()
 	}
 	for _, v := range j.volumes {
-		v.oldest = oldest
+		v.store.oldest = oldest
 		v.inUse.Store(true)
 		v.late.begun(writers)
-		if j.found {
-			notes = append(notes, v.space.lostByOthers()...)
+		if j.env.found {
+			notes = append(notes, v.store.space.lostByOthers()...)
 		}
 		v.suspect(epoch, func() []Writer { return writers })
-		if err := v.begin(ctx, epoch); err != nil {
-			return notes, fmt.Errorf("journal: begin epoch %d in %s: %w", epoch, v.place.path, err)
+		if err := v.begin(ctx, epoch, j.stores); err != nil {
+			return notes, fmt.Errorf("journal: begin epoch %d in %s: %w", epoch, v.store.place.path, err)
 		}
-		notes = append(notes, v.lost()...)
+		notes = append(notes, v.store.report.lost()...)
 		notes = append(notes, v.shared...)
 		v.shared = nil
 	}
-	defer j.trackEpoch(epoch, slices.Clone(j.volumes))()
+	defer j.env.tracker.trackEpoch(epoch, slices.Clone(j.stores))()
 	more, err := j.keepWriters(ctx, writers)
 	listImaged(j, epoch, writers)
 	listHeldCaches(j, epoch, writers)
 	for _, v := range j.volumes {
-		if v.gate.Drain(); j.found {
-			err = errors.Join(err, v.retire())
+		if v.gate.Drain(); j.env.found {
+			err = errors.Join(err, v.store.retire())
 		}
 	}
 	notes = slices.DeleteFunc(notes, func(n string) bool { return slices.Contains(more, n) }) // as at the epoch before
@@ -189,17 +189,17 @@ func (j *Journal) Begin(ctx context.Context, epoch, oldest job.Epoch, writers []
 func (j *Journal) Drop(before job.Epoch) error {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	j.trackCommit() // epochs are dropped after a commit
+	j.env.tracker.trackCommit() // epochs are dropped after a commit
 	var errs []error
 	for _, v := range j.volumes {
-		v.neighbours.markAppends()
+		v.store.neighbours.markAppends()
 		from := before
 		if j.volumes[0].keepsStart() {
 			from = 0
 		}
-		if from < v.oldest && v.space.nearlyFull() {
-			from = v.oldest
-			j.recordLoss(from-1, describeRemoval(v.place.path))
+		if from < v.store.oldest && v.store.space.nearlyFull() {
+			from = v.store.oldest
+			j.env.tracker.recordLoss(from-1, describeRemoval(v.store.place.path))
 		}
 		errs = append(errs, v.drop(func(e job.Epoch) bool { return e < from }), dropLogs(v, from))
 	}
@@ -252,7 +252,7 @@ type answer struct {
 
 func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes []job.Note, err error) {
 	lost, wiped := lostTrees(j, to)
-	if !slices.ContainsFunc(j.volumes, func(v *volume) bool { return len(v.roots) > 0 && v.has(to) }) {
+	if !slices.ContainsFunc(j.volumes, func(v *volume) bool { return len(v.store.roots) > 0 && v.store.has(to) }) {
 		for _, v := range j.volumes {
 			_ = v.late.joined(to) // else a playback of others may be mistaken for an overrun
 			v.late.did.claims = append(v.late.did.claims, claimed+claim)
@@ -268,38 +268,38 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 			return nil, err
 		}
 	}
-	j.settled, j.changedScratch = map[string]bool{}, nil
-	if notes, err = backLogs(j.volumes[0], to, claim); err != nil {
-		return notes, fmt.Errorf("journal: output files: %w", explainFull(ctx, j.volumes[0], to, err))
+	j.outcome = outsideOutcome{settled: map[string]bool{}}
+	if notes, err = backLogs(j, to, claim); err != nil {
+		return notes, fmt.Errorf("journal: output files: %w", j.rollbackOf(j.volumes[0]).explainFull(ctx, to, err))
 	}
 	for _, t := range wiped {
-		_ = j.disk.unlink(j.volumes[0].place.fd, t.link()) // another node may be quicker
+		_ = j.env.disk.unlink(j.volumes[0].store.place.fd, t.link()) // another node may be quicker
 	}
 	for _, t := range lost {
 		notes = append(notes, job.Notef(job.NoteFile, "what the job has changed below %s is not rolled back, as its journal %s is gone", t.root, t.place))
 	}
-	more, err := j.volumes[0].backOutside(ctx, to) // first: a playback would look like a change by somebody else
+	more, err := j.logsOf(j.volumes[0]).backOutside(ctx, to, &j.outcome) // first: a playback would look like a change by somebody else
 	if notes = append(notes, more...); err != nil {
-		return notes, fmt.Errorf("journal: files outside of %s: %w", j.volumes[0].dirs()[0], explainFull(ctx, j.volumes[0], to, err))
+		return notes, fmt.Errorf("journal: files outside of %s: %w", j.volumes[0].store.dirs()[0], j.rollbackOf(j.volumes[0]).explainFull(ctx, to, err))
 	}
 	for _, v := range j.volumes {
-		more, err := v.back(ctx, to, claim)
-		for _, n := range append(more, v.lostNotes()...) {
+		more, err := v.back(ctx, j.rollbackOf(v), to, claim)
+		for _, n := range append(more, v.store.report.lostNotes()...) {
 			if !slices.Contains(notes, n) {
 				notes = append(notes, n)
 			}
 		}
 		if err != nil {
-			return notes, fmt.Errorf("journal: back to epoch %d in %s: %w", to, v.place.path, explainFull(ctx, v, to, err))
+			return notes, fmt.Errorf("journal: back to epoch %d in %s: %w", to, v.store.place.path, j.rollbackOf(v).explainFull(ctx, to, err))
 		}
 	}
-	j.trackRollback(to, j.volumes)
+	j.env.tracker.trackRollback(to, j.stores)
 	j.sweep()
 	return notes, nil
 }
 
 // ErrUnknownEpoch says that there is no journal of the epoch to return to.
-var ErrUnknownEpoch = errors.New("no journal of that epoch")
+var ErrUnknownEpoch = errUnknownEpoch
 
 // End removes all journals of the job: its files are final. Every node may call it. If a playback
 // was killed, End completes it first, because some files then exist only in a journal.
@@ -308,15 +308,15 @@ var ErrUnknownEpoch = errors.New("no journal of that epoch")
 func (j *Journal) End() error {
 	defer j.standStill()()
 	j.wg.Wait()
-	j.trackRollback(0, nil) // this removal is no loss
+	j.env.tracker.trackRollback(0, nil) // this removal is no loss
 	var errs []error
 	j.trees.attach()
 	for _, v := range slices.Backward(j.volumes) { // the first one leads to the others
 		v.quiesce()
-		v.neighbours.markAppends()
+		v.store.neighbours.markAppends()
 		v.forget()
-		if len(v.roots) > 0 || !j.volumes[0].keepsStart() {
-			errs = append(errs, v.remove())
+		if len(v.store.roots) > 0 || !j.volumes[0].keepsStart() {
+			errs = append(errs, v.remove(j.rollbackOf(v)))
 		}
 	}
 	return errors.Join(errs...)
@@ -332,6 +332,6 @@ func (j *Journal) Close() error {
 		v.close()
 	}
 	j.writes.close()
-	j.volumes = nil
+	j.volumes, j.stores = nil, nil
 	return nil
 }

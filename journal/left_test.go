@@ -109,7 +109,7 @@ func TestNoRecordOfAttributes(t *testing.T) {
 	r.ok(r.j.Note(r.at("a"), Attributes))
 	f, err := look(unix.AT_FDCWD, filepath.Join(r.dir, "a"))
 	r.ok(err)
-	r.ok(os.Remove(filepath.Join(r.j.volumes[0].place.path, epochName(1), record(inodes, f.id))))
+	r.ok(os.Remove(filepath.Join(r.j.volumes[0].store.place.path, epochName(1), record(inodes, f.id))))
 	r.back(1, "a")
 	same(t, want, snapshot(t, r.dir))
 }

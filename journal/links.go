@@ -26,11 +26,8 @@ func CountLinks(c Config, open string) (n uint64) {
 			continue
 		}
 		counted[st.Ino] = true
-		ids := identify
-		if text, _ := readLink(unix.AT_FDCWD, path.Join(place, idsLink)); text == byInode {
-			ids = identifyByInode
-		}
-		id, _, _ := ids(fd, "")                                          // else no link has that name
+		file := folder{fd: fd, ids: readIdentifier(unix.AT_FDCWD, place)}
+		id, _, _ := file.identify("")                                    // else no link has that name
 		for _, dir := range []string{path.Join(place, "trash"), place} { // epochs move the other way
 			names, _ := list(unix.AT_FDCWD, dir)
 			for _, name := range names {

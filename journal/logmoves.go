@@ -29,7 +29,7 @@ func isLog(j *Journal, name string) bool {
 	if len(j.volumes) == 0 || !job.Exempt(name, j.cfg.Exempt) {
 		return false
 	}
-	_, err := readLink(j.volumes[0].place.fd, logEntry(logDeclared, name))
+	_, err := readLink(j.volumes[0].store.place.fd, logEntry(logDeclared, name))
 	return err == nil
 }
 
@@ -50,12 +50,12 @@ func (p *preparation) moveLog() error {
 		return nil
 	}
 	j.movedLogs.Store(to, true)
-	policy, _ := readLink(v.place.fd, logEntry(logDeclared, from))
-	_ = unix.Symlinkat(policy, v.place.fd, logEntry(logDeclared, to)) // it may be declared
+	policy, _ := readLink(v.store.place.fd, logEntry(logDeclared, from))
+	_ = unix.Symlinkat(policy, v.store.place.fd, logEntry(logDeclared, to)) // it may be declared
 	v.inEpoch(func(e *epoch) {
-		entry := fmt.Sprintf("%s%06d@%d", logMoved, len(logMoves(v.place.path, 0)), e.n)
-		if err := unix.Symlinkat(fmt.Sprintf("%q %q", from, to), v.place.fd, entry); err != nil {
-			e.warn(handleID([]byte(from)), fmt.Sprintf("%s is not moved back: its change could not be recorded: %v", from, err))
+		entry := fmt.Sprintf("%s%06d@%d", logMoved, len(logMoves(v.store.place.path, 0)), e.store.n)
+		if err := unix.Symlinkat(fmt.Sprintf("%q %q", from, to), v.store.place.fd, entry); err != nil {
+			e.store.warn(handleID([]byte(from)), fmt.Sprintf("%s is not moved back: its change could not be recorded: %v", from, err))
 		}
 	})
 	return nil

@@ -128,12 +128,12 @@ func noteHeldLog(j *Journal, name string) {
 	}
 	v := j.volumes[0]
 	v.inEpoch(func(e *epoch) {
-		if !e.outside.isNew(name, "log") {
+		if !e.outside.markOutput(name) {
 			return
 		}
-		for entry, text := range map[string]string{logEntry(logByName, name): "-", lengthEntry(name, e.n): lengthText(name)} {
-			if err := unix.Symlinkat(text, v.place.fd, entry); err != nil && !errors.Is(err, unix.EEXIST) {
-				e.warn(handleID([]byte(name)), fmt.Sprintf("%s is not rolled back: its change could not be recorded: %v", name, err))
+		for entry, text := range map[string]string{logEntry(logByName, name): "-", lengthEntry(name, e.store.n): lengthText(name)} {
+			if err := unix.Symlinkat(text, v.store.place.fd, entry); err != nil && !errors.Is(err, unix.EEXIST) {
+				e.store.warn(handleID([]byte(name)), fmt.Sprintf("%s is not rolled back: its change could not be recorded: %v", name, err))
 			}
 		}
 	})
@@ -141,7 +141,7 @@ func noteHeldLog(j *Journal, name string) {
 
 // logLengths calls do for each entry of logLength.
 func logLengths(v *volume, do func(entry string, e job.Epoch)) error {
-	names, err := list(v.place.fd, ".")
+	names, err := list(v.store.place.fd, ".")
 	for _, name := range names {
 		_, number, _ := strings.Cut(name, "@")
 		if n, err := strconv.ParseInt(number, 10, 64); err == nil && strings.HasPrefix(name, logLength) {
@@ -155,22 +155,23 @@ func logLengths(v *volume, do func(entry string, e job.Epoch)) error {
 func dropLogs(v *volume, before job.Epoch) error {
 	return logLengths(v, func(entry string, e job.Epoch) {
 		if e < before {
-			_ = unix.Unlinkat(v.place.fd, entry, 0) // another node may be quicker
+			_ = unix.Unlinkat(v.store.place.fd, entry, 0) // another node may be quicker
 		}
 	})
 }
 
 // backLogs applies the policies to what the job has written by name since an epoch. Every node may do so.
-func backLogs(v *volume, to job.Epoch, claim string) (notes []job.Note, err error) {
-	if v.j.onConflict != job.ConflictLeave { // a restart, for which the files were restored
+func backLogs(j *Journal, to job.Epoch, claim string) (notes []job.Note, err error) {
+	v := j.volumes[0]
+	if j.onConflict != job.ConflictLeave { // a restart, for which the files were restored
 		return nil, nil
 	}
-	moves, lengths := logMoves(v.place.path, to), map[string]int64{}
-	if err := UndoLogMoves(v.j.cfg, to, func(from, to string) error { return os.Rename(to, from) }); err != nil {
+	moves, lengths := logMoves(v.store.place.path, to), map[string]int64{}
+	if err := UndoLogMoves(j.cfg, to, func(from, to string) error { return os.Rename(to, from) }); err != nil {
 		return nil, err
 	}
 	err = logLengths(v, func(entry string, e job.Epoch) {
-		text, _ := readLink(v.place.fd, entry)
+		text, _ := readLink(v.store.place.fd, entry)
 		length, name, ok := parseLength(text)
 		for _, m := range moves {
 			if name == m.to {
@@ -182,7 +183,7 @@ func backLogs(v *volume, to job.Epoch, claim string) (notes []job.Note, err erro
 		}
 	})
 	for name, length := range lengths {
-		policy, _ := readLink(v.place.fd, logEntry(logDeclared, name))
+		policy, _ := readLink(v.store.place.fd, logEntry(logDeclared, name))
 		size, _, _ := parseLength(lengthText(name))
 		switch {
 		case size == length, LogPolicy(policy) == LogLeave:
@@ -204,11 +205,11 @@ func backLogs(v *volume, to job.Epoch, claim string) (notes []job.Note, err erro
 // cutLog removes the end of a file, unless another node does.
 func cutLog(v *volume, name string, r aside.Range, claim string) (job.Note, error) {
 	entry, text := logEntry(logCut, name), fmt.Sprint(r.At, " ", claim)
-	if errors.Is(unix.Symlinkat("-", v.place.fd, logEntry(entry, claim)), unix.EEXIST) {
+	if errors.Is(unix.Symlinkat("-", v.store.place.fd, logEntry(entry, claim)), unix.EEXIST) {
 		return job.Note{}, nil
 	}
-	return discardOutside(v.asideStore(), aside.Change{Path: name, Ranges: []aside.Range{r}, Do: func() error {
-		_ = unix.Unlinkat(v.place.fd, entry, 0) // there may be none
-		return errors.Join(unix.Symlinkat(text, v.place.fd, entry), unix.Truncate(name, r.At))
+	return discardOutside(v.store.asideStore(), aside.Change{Path: name, Ranges: []aside.Range{r}, Do: func() error {
+		_ = unix.Unlinkat(v.store.place.fd, entry, 0) // there may be none
+		return errors.Join(unix.Symlinkat(text, v.store.place.fd, entry), unix.Truncate(name, r.At))
 	}})
 }

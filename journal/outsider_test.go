@@ -52,7 +52,7 @@ func (r *watchedRig) start() {
 	var err error
 	r.j, err = Open(r.cfg)
 	r.ok(err)
-	r.j.volumes[0].cloneless.Store(true) // writes are announced, whatever the file system
+	r.j.volumes[0].store.cloneless.Store(true) // writes are announced, whatever the file system
 	r.j.WatchCloses(r.writers)
 }
 
@@ -396,7 +396,7 @@ func TestJournalWithoutAccesses(t *testing.T) {
 	r.begin(1)
 	r.create("a", "job")
 	r.create("b", "job")
-	journal := r.j.volumes[0].e.dir.path
+	journal := r.j.volumes[0].e.store.dir.path
 	r.die()
 	for _, name := range []string{watched, sessions, accesses, holdings, shared, unlinked, chmods} {
 		r.ok(os.RemoveAll(filepath.Join(journal, name)))
@@ -423,7 +423,7 @@ func TestTemporaryFilesLeaveNoRecords(t *testing.T) {
 		r.create("scratch", "x")
 		r.unlink("scratch")
 	}
-	if log, err := os.Stat(filepath.Join(r.j.volumes[0].e.dir.path, "records")); err != nil || log.Size() > 1000 {
+	if log, err := os.Stat(filepath.Join(r.j.volumes[0].e.store.dir.path, "records")); err != nil || log.Size() > 1000 {
 		t.Errorf("records: %+v, %v", log, err)
 	}
 }

@@ -5,14 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"path"
 	"slices"
 	"strings"
 	"sync"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/records"
@@ -59,14 +55,14 @@ func (l *lateWrites) changed(e *epoch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a := &l.did
-	if a.writes = true; e != nil && !slices.Contains(a.epochs, e.n) {
-		a.epochs = append(a.epochs, e.n)
+	if a.writes = true; e != nil && !slices.Contains(a.epochs, e.store.n) {
+		a.epochs = append(a.epochs, e.store.n)
 	}
 }
 
 // begun records a new epoch, at which the programs have some files open for writing.
 func (l *lateWrites) begun(writers []Writer) {
-	l.did.epochs = slices.DeleteFunc(l.did.epochs, func(n job.Epoch) bool { return n < l.v.oldest })
+	l.did.epochs = slices.DeleteFunc(l.did.epochs, func(n job.Epoch) bool { return n < l.v.store.oldest })
 	l.did.writes = len(l.openPaths(writers, 1)) > 0
 }
 
@@ -74,7 +70,7 @@ func (l *lateWrites) begun(writers []Writer) {
 // back without a call that the journal sees, so any file that the job wrote then may be theirs.
 func (l *lateWrites) joined(n job.Epoch) (err error) {
 	l.did = activity{writes: l.hasRecords(n, inodes, holdings)}
-	l.did.claims, err = l.v.links(claimed)
+	l.did.claims, err = l.v.store.links(claimed)
 	return err
 }
 
@@ -90,7 +86,7 @@ func (j *Journal) Wrote(since job.Epoch) bool {
 }
 
 func (l *lateWrites) knowsFiles(since job.Epoch) bool {
-	all, err := l.v.epochs()
+	all, err := l.v.store.epochs()
 	return err != nil && !vanished(err) || slices.ContainsFunc(all, func(n job.Epoch) bool {
 		return n >= since && l.hasRecords(n, inodes, names, holdings)
 	})
@@ -98,53 +94,31 @@ func (l *lateWrites) knowsFiles(since job.Epoch) bool {
 
 // hasRecords reports whether an epoch has any of some frequent kinds, or that is not known.
 func (l *lateWrites) hasRecords(n job.Epoch, kinds ...string) bool {
-	if log, err := fresh(l.v.place.fd, path.Join(epochName(n), records.LogName)); err == nil && log.Size > 0 {
+	if log, err := fresh(l.v.store.place.fd, path.Join(epochName(n), records.LogName)); err == nil && log.Size > 0 {
 		return true
 	}
-	return slices.ContainsFunc(kinds, func(kind string) bool { return !isEmpty(l.v.place.fd, path.Join(epochName(n), kind)) })
+	return slices.ContainsFunc(kinds, func(kind string) bool { return !isEmpty(l.v.store.place.fd, path.Join(epochName(n), kind)) })
 }
 
 func (l *lateWrites) knewFiles() bool {
-	claims, err := l.v.links(claimed)
+	claims, err := l.v.store.links(claimed)
 	return err != nil || slices.ContainsFunc(claims, func(claim string) bool {
-		text, err := readLink(l.v.place.fd, claim)
+		text, err := readLink(l.v.store.place.fd, claim)
 		return err != nil && !vanished(err) || strings.HasSuffix(text, withFiles)
 	})
-}
-
-// isEmpty is false when that is not known.
-func isEmpty(dir int, name string) bool {
-	_, _ = fresh(dir, name)
-	fd, err := unix.Openat(dir, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return vanished(err)
-	}
-	f := os.NewFile(uintptr(fd), name)
-	defer func() { _ = f.Close() }()
-	_, err = f.Readdirnames(1)
-	return errors.Is(err, io.EOF)
 }
 
 // openPaths returns the paths of the writers' files on this volume, up to most.
 func (l *lateWrites) openPaths(writers []Writer, most int) (paths []string) {
 	for _, w := range writers {
 		p := w.path()
-		if l.v.covers(p) && !slices.Contains(paths, p) {
+		if l.v.store.covers(p) && !slices.Contains(paths, p) {
 			if paths = append(paths, p); len(paths) == most {
 				break
 			}
 		}
 	}
 	return paths
-}
-
-// links lists the links with a prefix. Journals that were removed have none.
-func (v *volume) links(prefix string) ([]string, error) {
-	all, err := list(v.place.fd, "")
-	if vanished(err) {
-		return nil, nil
-	}
-	return slices.DeleteFunc(all, func(n string) bool { return !strings.HasPrefix(n, prefix) || strings.HasSuffix(n, played) }), err
 }
 
 // Overtaken reports whether other nodes have begun to roll back files that the programs of this node
@@ -170,7 +144,7 @@ func (l *lateWrites) missed() ([]string, error) {
 	if !did.writes {
 		return nil, nil
 	}
-	all, err := l.v.links(claimed)
+	all, err := l.v.store.links(claimed)
 	return slices.DeleteFunc(all, func(n string) bool { return slices.Contains(did.claims, n) }), err
 }
 
@@ -186,7 +160,7 @@ func (j *Journal) Confess(node job.NodeID, writers []Writer, inPlayback bool) er
 	for _, v := range j.volumes {
 		missed, err := v.late.missed()
 		if err == nil && len(missed) > 0 {
-			o := job.Overrun{Node: node, Dir: v.dirs()[0], Files: v.late.openPaths(writers, overrunFiles)}
+			o := job.Overrun{Node: node, Dir: v.store.dirs()[0], Files: v.late.openPaths(writers, overrunFiles)}
 			if !inPlayback {
 				o.Epoch = v.late.cure(missed)
 			}
@@ -205,7 +179,7 @@ func (j *Journal) Confess(node job.NodeID, writers []Writer, inPlayback bool) er
 // opened under one of those has no record any more.
 func (l *lateWrites) cure(playbacks []string) (to job.Epoch) {
 	for i, claim := range playbacks {
-		name, err := readLink(l.v.place.fd, claim)
+		name, err := readLink(l.v.store.place.fd, claim)
 		n, ok := epochNamed(strings.TrimSuffix(name, withFiles))
 		if err != nil || !ok {
 			return 0
@@ -214,7 +188,7 @@ func (l *lateWrites) cure(playbacks []string) (to job.Epoch) {
 			to = n
 		}
 	}
-	if slices.ContainsFunc(l.did.epochs, func(n job.Epoch) bool { return n > to && !l.v.has(n) }) {
+	if slices.ContainsFunc(l.did.epochs, func(n job.Epoch) bool { return n > to && !l.v.store.has(n) }) {
 		return 0
 	}
 	return to
@@ -228,7 +202,7 @@ func (l *lateWrites) report(o job.Overrun) error {
 		case err != nil:
 			return err
 		case len(text) <= overrunMax || o.Dir == "":
-			return l.v.withRoom(func() error { return l.v.j.disk.symlink(string(text), l.v.place.fd, overrun+rand.Text()) })
+			return l.v.store.withRoom(func() error { return l.v.store.disk.symlink(string(text), l.v.store.place.fd, overrun+rand.Text()) })
 		case len(o.Files) > 0:
 			o.Files = o.Files[:len(o.Files)-1]
 		default:
@@ -251,9 +225,9 @@ func (j *Journal) Overruns() (all []job.Overrun, err error) {
 }
 
 func (l *lateWrites) overruns() (all []job.Overrun, err error) {
-	names, err := l.v.links(overrun)
+	names, err := l.v.store.links(overrun)
 	for _, name := range names {
-		text, err := readLink(l.v.place.fd, name)
+		text, err := readLink(l.v.store.place.fd, name)
 		if vanished(err) {
 			continue
 		}
@@ -262,10 +236,10 @@ func (l *lateWrites) overruns() (all []job.Overrun, err error) {
 			err = json.Unmarshal([]byte(text), &o)
 		}
 		if err != nil {
-			return all, fmt.Errorf("%s/%s: %w", l.v.place.path, name, err)
+			return all, fmt.Errorf("%s/%s: %w", l.v.store.place.path, name, err)
 		}
 		if o.ID = name; o.Dir == "" {
-			o.Dir = l.v.dirs()[0]
+			o.Dir = l.v.store.dirs()[0]
 		}
 		all = append(all, o)
 	}
@@ -276,7 +250,7 @@ func (l *lateWrites) overruns() (all []job.Overrun, err error) {
 func (l *lateWrites) undone(before []job.Overrun, to job.Epoch) {
 	for _, o := range before {
 		if o.Epoch > 0 && to <= o.Epoch {
-			_ = l.v.j.disk.unlink(l.v.place.fd, o.ID) // else it is found again, and the user is warned
+			_ = l.v.store.disk.unlink(l.v.store.place.fd, o.ID) // else it is found again, and the user is warned
 		}
 	}
 }

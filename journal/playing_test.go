@@ -31,7 +31,7 @@ func result(t *testing.T) (r *rig, want map[string]string) {
 func TestEndWhilePlaying(t *testing.T) {
 	r, want := result(t)
 	player, moved := journalOf(t, r.dir), false
-	player.disk.before = func(op string) error {
+	player.env.disk.before = func(op string) error {
 		if moved = moved || op == "rename"; !moved {
 			return nil
 		}
@@ -43,7 +43,7 @@ func TestEndWhilePlaying(t *testing.T) {
 		}
 		return nil
 	}
-	if _, err := player.volumes[0].back(t.Context(), 1, "a"); err != nil {
+	if _, err := player.volumes[0].back(t.Context(), player.rollbackOf(player.volumes[0]), 1, "a"); err != nil {
 		t.Fatal(err)
 	}
 	r.ok(r.j.End())
@@ -61,7 +61,7 @@ func TestEndAfterKill(t *testing.T) {
 				r, want := result(t)
 				changed := snapshot(t, r.dir)
 				dying := journalOf(t, r.dir)
-				dying.disk.before = killAt(at)
+				dying.env.disk.before = killAt(at)
 				_, err := dying.Back(t.Context(), 1, "a")
 				killed = errors.Is(err, errKilled)
 				began := !maps.Equal(changed, snapshot(t, r.dir))
@@ -86,7 +86,7 @@ func TestEndTwice(t *testing.T) {
 	other := journalOf(t, r.dir)
 	r.ok(r.j.End())
 	r.ok(other.End())
-	if _, err := os.Stat(r.j.volumes[0].place.path); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(r.j.volumes[0].store.place.path); !errors.Is(err, os.ErrNotExist) {
 		t.Error(err)
 	}
 }
@@ -99,9 +99,9 @@ func TestEndWhileAnotherNodeEnds(t *testing.T) {
 		other := journalOf(t, r.dir).volumes[0]
 		r.j.wg.Wait()
 		steps = 0
-		r.j.disk.before = func(string) error {
+		r.j.env.disk.before = func(string) error {
 			if steps++; steps == at {
-				if mark, err := other.openFile(playing); err == nil {
+				if mark, err := other.store.openFile(playing); err == nil {
 					return mark.Close()
 				}
 			}
@@ -110,7 +110,7 @@ func TestEndWhileAnotherNodeEnds(t *testing.T) {
 		if err := r.j.End(); err != nil {
 			t.Fatalf("step %d: %v", at, err)
 		}
-		if _, err := os.Stat(other.place.path); !errors.Is(err, os.ErrNotExist) {
+		if _, err := os.Stat(other.store.place.path); !errors.Is(err, os.ErrNotExist) {
 			t.Fatalf("step %d: the journals are still there (%v)", at, err)
 		}
 	}
@@ -139,7 +139,7 @@ func TestEndOnAllNodesAtOnce(t *testing.T) {
 func dieOver(t *testing.T, r *rig) {
 	t.Helper()
 	dying, moved := journalOf(t, r.dir), 0
-	dying.disk.before = func(op string) error {
+	dying.env.disk.before = func(op string) error {
 		if op == "rename" {
 			moved++
 		}
@@ -160,7 +160,7 @@ func TestOnlyHalfBack(t *testing.T) {
 		"finish": func(r *rig) error { return r.j.Finish() },
 		"forget": func(r *rig) error { return r.j.Forget(r.Context()) },
 		"unknown epoch": func(r *rig) error {
-			_, err := r.j.volumes[0].back(r.Context(), 9, "a")
+			_, err := r.j.volumes[0].back(r.Context(), r.j.rollbackOf(r.j.volumes[0]), 9, "a")
 			return err
 		},
 	} {
@@ -192,22 +192,22 @@ func TestRanOn(t *testing.T) {
 func TestLostPlayer(t *testing.T) {
 	r := newRig(t)
 	v := r.j.volumes[0]
-	lost, err := v.markPlaying(t.Context())
+	lost, err := r.j.rollbackOf(v).markPlaying(t.Context())
 	r.ok(err)
 	defer func() { _ = lost.Close() }()
 	r.ok(lost.Truncate(7))
 	at, stop := context.WithCancel(t.Context())
 	stop() // nobody has to wait for the lock
 	for step, killed := 1, true; killed; step++ {
-		r.j.disk.before = killAt(step)
-		mark, err := v.markPlaying(at)
+		r.j.env.disk.before = killAt(step)
+		mark, err := r.j.rollbackOf(v).markPlaying(at)
 		if killed = errors.Is(err, errKilled); !killed {
 			r.ok(err)
 			r.ok(mark.Close())
 		}
-		if st, err := os.Stat(filepath.Join(v.place.path, playing)); err != nil || st.Size() != 7 {
+		if st, err := os.Stat(filepath.Join(v.store.place.path, playing)); err != nil || st.Size() != 7 {
 			t.Fatalf("killed at step %d: the epoch is forgotten: %v", step, err)
 		}
 	}
-	r.j.disk.before = nil
+	r.j.env.disk.before = nil
 }

@@ -151,7 +151,7 @@ func (p *preparation) attempt() (err error) {
 		p.resolves = false
 		return errMoved
 	}
-	p.res.Covered, p.res.Sleeps = true, !v.remote
+	p.res.Covered, p.res.Sleeps = true, !v.store.remote
 	if p.e = v.current(); p.e == nil {
 		v.late.changed(nil)
 		return p.withoutEpoch()
@@ -174,8 +174,8 @@ func (p *preparation) endAttempt(err error) {
 	}
 	if p.e != nil {
 		p.e.close()
-		if p.v.space.added.isNotable() { // the program goes on only once it has the room that it may count on
-			p.v.space.ease()
+		if p.v.store.space.added.isNotable() { // the program goes on only once it has the room that it may count on
+			p.v.store.space.ease()
 		}
 	}
 	p.from.close()
@@ -187,11 +187,11 @@ func (p *preparation) endAttempt(err error) {
 func (p *preparation) changesNewFile() bool {
 	id, mount := identifyVia(p.in.Name.Dir, p.in.Name.Via)
 	for _, v := range p.j.volumes {
-		if id == nothing || v.mount != mount || v.ids != nil {
+		if id == nothing || v.store.mount != mount || v.store.ids != nil {
 			continue
 		}
 		if e := v.current(); e != nil {
-			created := e.watcher.Created(string(id)) && !e.table.Knows(record(inodes, id)) // an old file may have taken its name
+			created := e.watcher.Created(string(id)) && !e.store.table.Knows(record(inodes, id)) // an old file may have taken its name
 			if e.close(); created {
 				p.res.Covered = true
 				return true
@@ -208,7 +208,7 @@ var errTwoVolumes = errors.New("the names have different journals")
 // that a job moves in or out are rolled back, too.
 func (p *preparation) resolve() (_ *volume, err error) {
 	if p.from, err = p.find(&p.in.Name, p.in.Follow, p.resolves || p.in.Follow && p.in.Op == call.Link); errors.Is(err, ErrOutside) && p.in.Op == call.Link && p.in.Name.Path == "" {
-		p.from, err = &spot{dir: folder{fd: p.in.Name.Dir}, lent: true}, nil // O_TMPFILE
+		p.from, err = &spot{dirEntry: dirEntry{dir: folder{fd: p.in.Name.Dir}}, lent: true}, nil // O_TMPFILE
 		p.from.dir.id, p.from.dir.mount, _ = identify(p.in.Name.Dir, "")
 	}
 	if err != nil {

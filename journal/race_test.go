@@ -73,7 +73,7 @@ func newRace(t *testing.T, seed uint64) *race {
 
 func (w *race) equip() {
 	for _, n := range w.nodes {
-		n.j.volumes[0].remote = w.remote
+		n.j.volumes[0].store.remote = w.remote
 	}
 }
 
@@ -125,8 +125,8 @@ func (w *race) rollBack() {
 		n.start()
 	}
 	w.equip()
-	logs, _ := filepath.Glob(filepath.Join(w.j.volumes[0].place.path, "epoch-*", "sessions", "*")) // the pattern is good
-	for _, name := range logs {                                                                    // a seed does not repeat its races
+	logs, _ := filepath.Glob(filepath.Join(w.j.volumes[0].store.place.path, "epoch-*", "sessions", "*")) // the pattern is good
+	for _, name := range logs {                                                                          // a seed does not repeat its races
 		text, err := os.ReadFile(name)
 		w.Logf("%s: %q, %v", filepath.Base(filepath.Dir(filepath.Dir(name))), bytes.TrimRight(text, "\x00"), err)
 	}
@@ -457,11 +457,11 @@ func TestSecondCopyFails(t *testing.T) {
 	first.create("a", "old")
 	w.checkpoint()
 	v := second.j.volumes[0]
-	f, err := v.lookFresh(unix.AT_FDCWD, w.path("a"))
+	f, err := v.store.lookFresh(unix.AT_FDCWD, w.path("a"))
 	w.ok(err)
-	second.j.cfg.Largest = 1
+	second.j.env.largest = 1
 	var unlock gate.Unlock
-	v.inEpoch(func(e *epoch) { unlock = e.lockFile(f.id, false) })
+	v.inEpoch(func(e *epoch) { unlock = e.store.lockFile(f.id, false) })
 	var wg sync.WaitGroup
 	wg.Go(func() { second.create("a", "second") })
 	time.Sleep(50 * time.Millisecond) // until it waits for the lock

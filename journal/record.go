@@ -13,7 +13,7 @@ import (
 //
 // Expected errors: errMoved; an exclusion that the call needs; the errno that it has to fail with.
 func (p *preparation) record() error {
-	s, remote := p.from, p.v.remote
+	s, remote := p.from, p.v.store.remote
 	reopens := p.in.Op == call.Open && !exclusive(p.in.Flags) && remote && p.e.hasVisited(s) && p.e.watcher.Has(s.watched(), s.name)
 	s.mayBeNew = remote && p.in.Op == call.Open && p.in.Flags&unix.O_CREAT != 0 && !p.e.hasVisited(s)
 	if err := p.lookAt(s, remote && !reopens); err != nil {
@@ -79,12 +79,6 @@ func (p *preparation) mustFail() error {
 	return nil
 }
 
-// exclusive reports whether an open with these flags fails when there is a file.
-func exclusive(flags int) bool {
-	const both = unix.O_CREAT | unix.O_EXCL
-	return flags&both == both
-}
-
 // updates reports whether an open with these flags leaves the contents, and can then change them in place.
 func updates(flags int) bool {
 	return flags&unix.O_ACCMODE != unix.O_RDONLY && flags&(unix.O_APPEND|unix.O_TRUNC) == 0
@@ -141,14 +135,14 @@ func (p *preparation) mayGrow() bool {
 	flags, f := p.in.Flags, p.from.file
 	mode := flags & unix.O_ACCMODE
 	inPlace := flags&unix.O_APPEND == 0 && (mode == unix.O_RDWR || mode == unix.O_WRONLY && flags&(unix.O_TRUNC|unix.O_EXCL) == 0)
-	return p.in.Op == call.Open && inPlace && (f.id == nothing || f.is(unix.S_IFREG)) && p.v.needsBlocks()
+	return p.in.Op == call.Open && inPlace && (f.id == nothing || f.is(unix.S_IFREG)) && p.v.store.needsBlocks()
 }
 
 // keepForOpen saves what the new descriptor could destroy, or has its writes announced.
 func (p *preparation) keepForOpen() error {
 	s, e, flags := p.from, p.e, p.in.Flags
 	empties := flags&unix.O_TRUNC != 0
-	if !s.old || !s.file.is(unix.S_IFREG) || exclusive(flags) || !empties && !updates(flags) || !e.mustCopy(s.file.id) {
+	if !s.old || !s.file.is(unix.S_IFREG) || exclusive(flags) || !empties && !updates(flags) || !e.store.mustCopy(s.file.id) {
 		return nil
 	}
 	mode := uint32(unix.W_OK)
@@ -159,11 +153,11 @@ func (p *preparation) keepForOpen() error {
 		return ErrOutside // no copy for a call that fails
 	}
 	switch {
-	case !empties && p.v.needsBlocks() && p.in.Caller.Watches(e.costOfCopy(s.file)):
+	case !empties && p.v.store.needsBlocks() && p.in.Caller.Watches(e.costOfCopy(s.file)):
 		p.res.Watched = true
 		p.v.announce(s.file.id)
 		return nil
-	case empties && s.file.takes() > p.j.quick && !p.v.remote && s.name != "" && p.answers():
+	case empties && s.file.takes() > p.j.env.quick && !p.v.store.remote && s.name != "" && p.answers():
 		if p.excludes < p.v.everywhere() {
 			return p.v.everywhere()
 		}
@@ -173,7 +167,7 @@ func (p *preparation) keepForOpen() error {
 			return s.look(false)
 		}
 	}
-	return e.keepContents(s)
+	return e.store.keepContents(&s.dirEntry)
 }
 
 // beginSession tells the watcher of a call that can write to a regular file.
@@ -200,7 +194,7 @@ func (p *preparation) make() error {
 		return err
 	}
 	// Paths of pending calls may have led through what had the name before.
-	reused := !s.first && (p.v.alone || p.e.contention().WasVacated(contended(s)))
+	reused := !s.first && (p.v.store.alone || p.e.store.contention().WasVacated(contended(s)))
 	var err error
 	switch kind := p.in.Flags; {
 	case kind == unix.S_IFREG:
@@ -213,7 +207,7 @@ func (p *preparation) make() error {
 		err = p.arrive(s, true)
 	}
 	if err == nil && s.file.id == nothing {
-		made, at, name := p.e.watcher.Making(), p.v.at(unix.AT_FDCWD), s.path()
+		made, at, name := p.e.watcher.Making(), p.v.store.at(unix.AT_FDCWD), s.path()
 		p.call.After(func() {
 			id, _, _ := at.identify(name) // else it is nothing
 			made(string(id))
@@ -228,10 +222,10 @@ func (p *preparation) arrive(s *spot, switches bool) error {
 	switch {
 	case switches && p.excludes < thisNode:
 		return thisNode
-	case p.v.alone || p.excludes == allNodes:
+	case p.v.store.alone || p.excludes == allNodes:
 		return nil
 	}
-	done, ok := p.e.contention().Arrive(contended(s))
+	done, ok := p.e.store.contention().Arrive(contended(s))
 	if !ok {
 		return allNodes
 	}
@@ -247,12 +241,12 @@ func (p *preparation) vacate(s *spot) error {
 		return thisNode
 	case !isLink && !s.file.is(unix.S_IFDIR):
 		return nil
-	case p.v.alone:
+	case p.v.store.alone:
 		return nil
 	}
-	p.e.contention().Vacate(contended(s))
+	p.e.store.contention().Vacate(contended(s))
 	if isLink { // calls follow it without a visit
-		p.e.contention().Visit(contended(s))
+		p.e.store.contention().Visit(contended(s))
 		p.e.watcher.Raced()
 	}
 	return nil
@@ -323,7 +317,7 @@ func (p *preparation) move() error {
 // visitBoth records the names of a rename or link.
 func (p *preparation) visitBoth() error {
 	if p.leavesToImage(p.from) {
-		p.from.old = p.e.has(record(inodes, p.from.file.id))
+		p.from.old = p.e.store.has(record(inodes, p.from.file.id))
 	} else if p.from.dir.path != "" {
 		if err := p.e.visit(p.from); err != nil {
 			return err
@@ -345,11 +339,11 @@ func (p *preparation) arriveFrom(from, to *spot) error {
 	if !leads && !from.old {
 		return nil
 	}
-	if err := p.arrive(to, leads); err != nil || !leads || p.v.alone {
+	if err := p.arrive(to, leads); err != nil || !leads || p.v.store.alone {
 		return err
 	}
 	// Nodes that know the directory under its old name do not visit the new one.
-	c, name := p.e.contention(), contended(to)
+	c, name := p.e.store.contention(), contended(to)
 	p.arrived = append(p.arrived, func() { c.Visit(name) })
 	if from.file.is(unix.S_IFDIR) && !from.old {
 		p.e.put(to, record(made, from.file.id), "")
@@ -364,7 +358,7 @@ func (p *preparation) moving(from, to *spot) {
 	if from.v == nil || to.v == nil { // what the job does outside is not watched
 		e.watcher.Raced()
 		if e.changingPermissions(from); f.is(unix.S_IFDIR) {
-			e.untrack()
+			e.store.untrack()
 		}
 		if f.is(unix.S_IFREG) {
 			e.watcher.Begin(to.watched(), to.name, f.found(), access.Blind, false)
@@ -400,7 +394,7 @@ func (p *preparation) change() error {
 		if s.name == "" && !s.old {
 			p.v.keepFormer(s)
 		}
-		if err := e.keepContents(s); err != nil {
+		if err := e.store.keepContents(&s.dirEntry); err != nil {
 			return err
 		}
 	}

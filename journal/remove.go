@@ -32,8 +32,7 @@ func Remove(c Config) error {
 	if err := CheckVersion(c); err != nil {
 		return err
 	}
-	j := &Journal{cfg: c.filled(), found: true, stop: func() {}}
-	j.trees.j = j
+	j := newJournal(c, true)
 	var errs []error
 	keepsStart := slices.ContainsFunc(c.places(), func(place string) bool {
 		_, err := os.Lstat(filepath.Join(place, keptStart))
@@ -46,10 +45,10 @@ func Remove(c Config) error {
 		}
 		if err == nil {
 			v := j.newVolume(place.mount)
-			v.place, v.remote, v.format = place, isRemote(place), 1
-			j.volumes = append(j.volumes, v)
-			if v.findRoots(); len(v.roots) > 0 || !keepsStart {
-				err = v.remove()
+			v.store.place, v.store.remote, v.store.format = place, isRemote(place), 1
+			j.addVolume(v)
+			if v.findRoots(c); len(v.store.roots) > 0 || !keepsStart {
+				err = v.remove(j.rollbackOf(v))
 			}
 		}
 		if err != nil {
@@ -71,16 +70,12 @@ func (c Config) places() (all []string) {
 // only while they hold something, and outlive the journals.
 func AsideDirs(c Config) (all []string) {
 	for _, place := range c.places() {
-		if dir := c.asideDir(place); !slices.Contains(all, dir) {
+		if dir := asideDir(c.Key, place); !slices.Contains(all, dir) {
 			all = append(all, dir)
 			all = append(all, aside.Linked(dir+".")...)
 		}
 	}
 	return all
-}
-
-func (c Config) asideDir(place string) string {
-	return filepath.Join(filepath.Dir(place), aside.Prefix+c.Key)
 }
 
 // stored is a link beside the journals, to a directory from which any cluster can restart the job.
@@ -148,31 +143,28 @@ func Needed(c Config) (kept, open bool, err error) {
 	return kept, open, errors.Join(errs...)
 }
 
-func absent(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) }
-
 // findRoots opens the covered directories. During a playback a directory may have no name.
-func (v *volume) findRoots() {
-	if text, _ := readLink(v.place.fd, idsLink); text == byInode {
-		v.ids, v.place.ids = identifyByInode, identifyByInode
-	}
-	for _, t := range treesIn(v.place.path) {
-		if t.place == v.place.path {
-			v.followed = append(v.followed, t.root)
+func (v *volume) findRoots(c Config) {
+	v.store.ids = readIdentifier(v.store.place.fd, "")
+	v.store.place.ids = v.store.ids
+	for _, t := range treesIn(v.store.place.path) {
+		if t.place == v.store.place.path {
+			v.store.followed = append(v.store.followed, t.root)
 		}
 	}
-	if len(v.followed) > 0 && !slices.Contains(v.j.cfg.places(), v.place.path) {
+	if len(v.store.followed) > 0 && !slices.Contains(c.places(), v.store.place.path) {
 		return
 	}
-	for _, dir := range v.j.cfg.Dirs {
-		r, err := v.j.cfg.openRoot(dir)
+	for _, dir := range c.Dirs {
+		r, err := c.openRoot(dir)
 		if err != nil {
-			r = folder{fd: -1, mount: v.mount, path: dir}
+			r = folder{fd: -1, mount: v.store.mount, path: dir}
 		}
-		if r.mount != v.mount {
+		if r.mount != v.store.mount {
 			r.close()
 			continue
 		}
-		v.roots = append(v.roots, r)
+		v.store.roots = append(v.store.roots, r)
 	}
 }
 

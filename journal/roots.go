@@ -77,30 +77,3 @@ func RestoredDirs(c Config) (dirs []string) {
 	}
 	return dirs
 }
-
-// follow returns the path that a covered file has after its root was renamed.
-func (v *volume) follow(p string) string {
-	for _, r := range v.roots {
-		if !below(p, r.path) {
-			continue
-		}
-		if now, err := pathOf(r.fd); err == nil && !isRemoved(r.fd, now) && !below(now, v.place.path) {
-			return now + p[len(r.path):]
-		}
-	}
-	return p
-}
-
-// topPath returns where to look for a directory whose parent has no record.
-func (p *player) topPath(id fileID) string {
-	v := p.e.v
-	if i := slices.IndexFunc(v.roots, func(r folder) bool { own, _, _ := v.at(r.fd).identify(""); return own == id }); i >= 0 {
-		return v.follow(v.roots[i].path)
-	}
-	return p.tops[id]
-}
-
-// sawRemoval reports whether the covered directory at a path is known to be removed, and not just elsewhere.
-func (v *volume) sawRemoval(dir string) bool {
-	return slices.ContainsFunc(v.roots, func(r folder) bool { return r.path == dir && r.fd >= 0 && isNameless(r.fd) })
-}

@@ -27,7 +27,7 @@ func Snapshot(dir string) (map[string]string, error) {
 		return nil, err
 	}
 	defer root.close()
-	v := &volume{remote: isRemote(root)}
+	v := snapshotter{&diskVolume{remote: isRemote(root)}}
 	err = filepath.WalkDir(dir, func(p string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -47,7 +47,10 @@ func Snapshot(dir string) (map[string]string, error) {
 	return out, err
 }
 
-func (v *volume) describe(p string) (string, error) {
+// snapshotter reads the files of a volume that has no place.
+type snapshotter struct{ store *diskVolume }
+
+func (v snapshotter) describe(p string) (string, error) {
 	st, err := fresh(unix.AT_FDCWD, p) // this also revalidates a directory's entries
 	if err != nil {
 		return "", err
@@ -57,9 +60,9 @@ func (v *volume) describe(p string) (string, error) {
 		st.Mtime = unix.StatxTimestamp{} // data in a pipe is no change of the file
 	}
 	if kind == unix.S_IFDIR || st.Size == 0 {
-		st.Ino = 0 // may have been recreated: see again.go
+		st.Ino = 0 // may have been recreated
 	}
-	if v.remote { // silly names come and go at their own times
+	if v.store.remote { // silly names come and go at their own times
 		if st.Nlink = 0; kind == unix.S_IFDIR {
 			st.Mtime = unix.StatxTimestamp{}
 		}
@@ -86,13 +89,13 @@ func (v *volume) describe(p string) (string, error) {
 }
 
 // hash returns a digest of a file's data and its offsets, without reading holes.
-func (v *volume) hash(file string, size int64) (string, error) {
+func (v snapshotter) hash(file string, size int64) (string, error) {
 	f, err := disk{}.openToRead(file)
 	if err != nil {
 		return "", err
 	}
 	defer func() { _ = f.Close() }()
-	v.forgetContents(f)
+	v.store.forgetContents(f)
 	sum, block := sha256.New(), make([]byte, 4096)
 	err = filesys.EachExtent(int(f.Fd()), 0, size, func(at, end int64) error {
 		for ; at < end; at += int64(len(block)) {

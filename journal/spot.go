@@ -13,37 +13,26 @@ import (
 	"github.com/lampause/lampause/journal/internal/gate"
 )
 
-// errMoved says that a name leads elsewhere than it did when it was looked up.
-var errMoved = errors.New("the name leads elsewhere now")
-
 // spot is a name in a directory: where a call makes its change. An open file whose name was removed
 // may have other, unknown names: its spot has no name, and the file as dir.
 type spot struct {
-	dir      folder
+	dirEntry
+
 	lent     bool       // dir.fd is the caller's
 	cached   *cachedDir // has dir.fd; may be nil
-	name     string
-	slashed  bool    // the program wrote slashes after it
-	opened   uint64  // the inode number of the open file that the name stands for; 0: none
-	v        *volume // nil if it is not covered
-	original *spot   // as the program has reached it, if that was by an alias
+	slashed  bool       // the program wrote slashes after it
+	opened   uint64     // the inode number of the open file that the name stands for; 0: none
+	v        *volume    // nil if it is not covered
+	original *spot      // as the program has reached it, if that was by an alias
 
 	followed  bool // it is covered, although it is not below Config.Dirs
 	uncovered bool // it will be, once its directory is followed
 
-	file     file // what it leads to
-	old      bool // that is a file of the epoch
+	old      bool // it leads to a file of the epoch
 	writes   bool // the call may change its contents
 	mayBeNew bool // the call creates a file if there is none, and this node has not used the name in the epoch
 	renamed  bool // the call may give the name to another file
 	first    bool // nobody had recorded the name
-}
-
-func (s *spot) path() string {
-	if s.name == "" {
-		return s.dir.path
-	}
-	return strings.TrimSuffix(s.dir.path, "/") + "/" + s.name
 }
 
 func (s *spot) key() gate.Key { return gate.Key{Dir: string(s.dir.id), Name: s.name} }
@@ -80,7 +69,7 @@ func spotAt(dir int, name string) (*spot, error) {
 	if last == "" || last == "." || last == ".." {
 		return nil, errNoName
 	}
-	s := &spot{name: last, slashed: trimmed != name, lent: parent == "" && dir != unix.AT_FDCWD}
+	s := &spot{dirEntry: dirEntry{name: last}, slashed: trimmed != name, lent: parent == "" && dir != unix.AT_FDCWD}
 	var err error
 	if s.lent {
 		s.dir.fd = dir
@@ -89,11 +78,7 @@ func spotAt(dir int, name string) (*spot, error) {
 		}
 		return s, err
 	}
-	const flags = unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC
-	fd, err := unix.Openat2(dir, cmp.Or(parent, "."), &unix.OpenHow{Flags: flags, Resolve: unix.RESOLVE_NO_MAGICLINKS})
-	if err == nil {
-		s.dir, err = identifier(nil).folder(fd)
-	}
+	s.dir, err = openParent(dir, parent)
 	return s, err
 }
 
@@ -118,7 +103,7 @@ func spotOf(fd int) (*spot, error) {
 				return nil, ErrOutside
 			}
 			// Another node may have moved it, and this one may never learn where.
-			return &spot{dir: folder{fd: fd, id: want.id, mount: want.mount, path: now}, lent: true}, nil
+			return &spot{dirEntry: dirEntry{dir: folder{fd: fd, id: want.id, mount: want.mount, path: now}}, lent: true}, nil
 		}
 		p = now
 		d, err := openFolder(unix.AT_FDCWD, path.Dir(p))
@@ -126,7 +111,7 @@ func spotOf(fd int) (*spot, error) {
 			continue
 		}
 		if id, _, err := d.identify(path.Base(p)); err == nil && id == want.id {
-			return &spot{dir: d, name: path.Base(p), opened: want.st.Ino}, nil
+			return &spot{dirEntry: dirEntry{dir: d, name: path.Base(p)}, opened: want.st.Ino}, nil
 		}
 		d.close()
 	}
@@ -135,7 +120,7 @@ func spotOf(fd int) (*spot, error) {
 
 // within makes the spot use the IDs of a volume.
 func (s *spot) within(v *volume) (err error) {
-	if s.dir.ids = v.ids; v.ids != nil {
+	if s.dir.ids = v.store.ids; v.store.ids != nil {
 		s.dir.id, _, err = s.dir.identify("")
 	}
 	return err
@@ -174,29 +159,4 @@ func (s *spot) refreshDir() error {
 		return err
 	}
 	return nil
-}
-
-// pin returns a descriptor (O_PATH) of the file that was found, which a rename cannot take away.
-//
-// Expected errors: errMoved; those of the file system.
-func (s *spot) pin() (folder, error) {
-	flags := unix.O_PATH | unix.O_CLOEXEC
-	if s.name != "" {
-		flags |= unix.O_NOFOLLOW
-	}
-	fd, err := unix.Open(in(s.dir.fd, s.name), flags, 0)
-	if vanished(err) {
-		err = errMoved
-	}
-	if err != nil {
-		return folder{fd: -1}, err
-	}
-	d := folder{fd: fd, ids: s.dir.ids}
-	if d.id, _, err = d.identify(""); err == nil && d.id != s.file.id {
-		err = errMoved
-	}
-	if err != nil {
-		d.close()
-	}
-	return d, err
 }

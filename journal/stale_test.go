@@ -114,7 +114,7 @@ func TestStaleDirectory(t *testing.T) {
 	askAgain(unix.AT_FDCWD, r.at("d").Name)
 	r.begin(1)
 	r.ok(r.j.Chmod(At{Dir: d.fd, Name: "a"}, 0o400, 0))
-	if told := r.j.volumes[0].lost(); len(told) != 1 || !strings.Contains(told[0], "was moved on another node") {
+	if told := r.j.volumes[0].store.report.lost(); len(told) != 1 || !strings.Contains(told[0], "was moved on another node") {
 		t.Errorf("%q", told)
 	}
 }

@@ -18,7 +18,7 @@ func TestRollbackToStartIsCompleted(t *testing.T) {
 		r.create("result", "new")
 		changed := snapshot(t, r.dir)
 		dying := journalOf(t, r.dir)
-		dying.disk.before = killAt(at)
+		dying.env.disk.before = killAt(at)
 		_, err := dying.Back(t.Context(), 0, "a")
 		killed = errors.Is(err, errKilled)
 		r.ok(r.j.Finish())

@@ -7,32 +7,16 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/lampause/lampause/internal/filever"
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal/internal/access"
-)
-
-// Beside the epochs.
-const (
-	writtenLog = "written-"        // prefix of a file for each process: the paths that it wrote, each ended by a NUL
-	stopDir    = "stop"            // how the job left its files: stopList, and copies of small ones under their IDs
-	stopList   = stopDir + "/list" // a stopRecord
 )
 
 // A stop happens close to a time limit, hence these bounds.
 const (
-	mostWritten  = 20000 // paths in a log
-	mostExamined = 500   // files that are sampled and copied; of the others only the stamp is recorded
-	stopTime     = 5 * time.Second
+	mostWritten = 20000 // paths in a log
+	stopTime    = 5 * time.Second
 )
 
 // writtenPaths is this process's writtenLog. It is safe for concurrent use.
@@ -50,21 +34,16 @@ func (v *volume) logWritten(path string) {
 	w := &v.written
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if v.j.found || w.known[path] || len(w.known) >= mostWritten || !isResult(v, path) {
+	if v.store.found || w.known[path] || len(w.known) >= mostWritten || !v.store.isResult(path) {
 		return
 	}
 	if w.known == nil {
 		w.known = map[string]bool{}
-		w.create = func() (*os.File, error) { return v.j.disk.create(v.place.fd, writtenLog+rand.Text(), unix.O_APPEND) }
+		w.create = func() (*os.File, error) {
+			return v.store.disk.create(v.store.place.fd, writtenLog+rand.Text(), unix.O_APPEND)
+		}
 	}
 	w.known[path], w.unwritten = true, append(append(w.unwritten, path...), 0)
-}
-
-// isResult leaves out the hidden files of followed trees: those are settings and histories, which all of a user's jobs rewrite.
-func isResult(v *volume, name string) bool {
-	return v.inRoots(name) || slices.ContainsFunc(v.followed, func(root string) bool {
-		return below(name, root) && !strings.Contains(name[len(root):], "/.")
-	})
 }
 
 // flush precedes an epoch. Later paths have records.
@@ -84,21 +63,8 @@ func (w *writtenPaths) close() {
 	w.file.Close()
 }
 
-// hasWrittenLog is false where a release that records no accesses witnesses the job.
-func (v *volume) hasWrittenLog() bool {
-	logs, _ := v.links(writtenLog)
-	return len(logs) > 0
-}
-
-// A job that crashes records no stop. Instead its nodes touch the counter while they live, and a file that was
-// written long after that was not written by them. Both times are the file system's.
-const (
-	heartbeatEvery = 10 * time.Second
-	heartbeatLost  = 2 * time.Minute
-)
-
 func (j *Journal) heartbeat(ctx context.Context) {
-	for !j.found {
+	for !j.env.found {
 		select {
 		case <-ctx.Done():
 			return
@@ -106,35 +72,10 @@ func (j *Journal) heartbeat(ctx context.Context) {
 		}
 		j.mu.RLock()
 		for _, v := range j.volumes {
-			_ = unix.UtimesNanoAt(v.place.fd, counter, nil, 0) // gone with the journals
+			_ = unix.UtimesNanoAt(v.store.place.fd, counter, nil, 0) // gone with the journals
 		}
 		j.mu.RUnlock()
 	}
-}
-
-// outlived reports whether a file was written long after the job's last heartbeat.
-func (s *survey) outlived(f located) bool {
-	return s.tracked && time.Unix(min(f.st.Mtime.Sec, f.st.Ctime.Sec), 0).Sub(s.alive) > heartbeatLost
-}
-
-// editedAfterMove reports whether a new file that the job has moved out of its directories was written after the
-// job had ended. Nothing else shows who wrote to it there.
-func (s *survey) editedAfterMove(f located) bool {
-	return !s.v.covers(f.path) && !s.history(f.id).old && time.Unix(f.st.Mtime.Sec, 0).Sub(s.alive) > heartbeatEvery+time.Second
-}
-
-// stopRecord is how a job left its files.
-type stopRecord struct {
-	Files []stoppedFile `json:"files"`
-}
-
-type stoppedFile struct {
-	Path    []byte `json:"path"` // need not be UTF-8
-	ID      fileID `json:"id"`
-	Stamp   stamp  `json:"stamp"`
-	Mode    uint32 `json:"mode"`
-	Samples string `json:"samples,omitempty"`
-	Copied  bool   `json:"copied,omitempty"`
 }
 
 // RecordStop records how a job that can be restarted has left the files that it wrote or had open for
@@ -157,178 +98,9 @@ func RecordStop(cfg Config) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
 	defer cancel()
 	for _, v := range j.volumes {
-		if failed := errors.Join(v.recordStop(ctx), v.recordOutsideStop()); failed != nil && !vanished(failed) {
-			err = errors.Join(err, fmt.Errorf("journal: record the state of the files in %s: %w", v.place.path, failed))
+		if failed := errors.Join(j.rollbackOf(v).recordStop(ctx), j.logsOf(v).recordOutsideStop()); failed != nil && !vanished(failed) {
+			err = errors.Join(err, fmt.Errorf("journal: record the state of the files in %s: %w", v.store.place.path, failed))
 		}
 	}
 	return errors.Join(err, j.Close())
-}
-
-func (v *volume) recordStop(ctx context.Context) error {
-	if f, err := v.lookFresh(v.place.fd, stopDir); err != nil || f.id != nothing || v.isPlaying() {
-		return err
-	}
-	paths, err := v.pathsOfJob(ctx)
-	if err != nil || len(paths) == 0 {
-		return err
-	}
-	if err := unix.Mkdirat(v.place.fd, stopDir, 0o700); errors.Is(err, unix.EEXIST) {
-		return nil // another node was quicker
-	} else if err != nil {
-		return err
-	}
-	var rec stopRecord
-	seen, budget := map[string]bool{}, int64(allAtEpoch)
-	for _, p := range paths {
-		if seen[p] || ctx.Err() != nil {
-			continue
-		}
-		seen[p] = true
-		f, err := v.lookFresh(unix.AT_FDCWD, p)
-		if err != nil || !f.is(unix.S_IFREG) {
-			continue
-		}
-		was := stoppedFile{Path: []byte(p), ID: f.id, Stamp: f.stamp(), Mode: uint32(f.st.Mode) & 0o7777}
-		if len(rec.Files) < mostExamined {
-			was.examine(v, &budget)
-		}
-		rec.Files = append(rec.Files, was)
-	}
-	return statefile.ReplaceJSON(in(v.place.fd, stopList), rec)
-}
-
-// pathsOfJob lists the files of the job, recent ones first.
-func (v *volume) pathsOfJob(ctx context.Context) (paths []string, err error) {
-	s, err := v.survey(ctx, 0)
-	if err != nil {
-		return nil, err
-	}
-	defer s.close()
-	if len(s.layers) == 0 {
-		return nil, nil
-	}
-	logs, err := v.links(writtenLog)
-	for _, name := range logs {
-		text, failed := os.ReadFile(in(v.place.fd, name))
-		paths, err = append(paths, strings.Split(string(text), "\x00")...), errors.Join(err, failed)
-	}
-	last := s.layers[len(s.layers)-1]
-	for id, f := range s.present {
-		_, held := last.holdings[id]
-		if recent := last.accesses[id].State != access.None || !s.tracked; held || recent || isResult(v, f.path) && s.history(id).written {
-			paths = append(paths, f.path)
-		}
-	}
-	for _, hold := range last.holdings {
-		paths = append(paths, hold.path)
-	}
-	for i := range paths {
-		paths[i] = v.follow(paths[i])
-	}
-	slices.Reverse(paths)
-	return slices.DeleteFunc(paths, func(p string) bool { return !v.covers(p) }), err
-}
-
-// examine samples a file, and copies it if it is small. Where that fails, every change is a conflict.
-func (was *stoppedFile) examine(v *volume, budget *int64) {
-	from, err := os.Open(string(was.Path))
-	if err != nil {
-		return
-	}
-	defer from.Close()
-	size := was.Stamp.Size
-	if was.Samples = samplesOf(from, size, 0); size > min(largestAtEpoch, *budget) || v.space.affords(size) != nil {
-		return
-	}
-	*budget -= size
-	if to, err := v.j.disk.create(v.place.fd, record(stopDir, was.ID), 0); err == nil {
-		was.Copied = errors.Join(copySparse(to, from, size), to.Truncate(size), to.Close()) == nil
-	}
-}
-
-// dropStop discards the record of a stop: the job runs again.
-func (v *volume) dropStop() error {
-	_ = unix.UtimesNanoAt(v.place.fd, counter, nil, 0) // its first heartbeat
-	for _, name := range []string{stopDir, outsideStop} {
-		f, err := v.lookFresh(v.place.fd, name)
-		if err == nil && f.id != nothing {
-			err = v.discard(v.place.fd, name)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// readStop returns the record of the last stop, which is empty if the job has run since.
-func (v *volume) readStop() (rec stopRecord, err error) {
-	text, err := os.ReadFile(in(v.place.fd, stopList))
-	if vanished(err) || v.isPlaying() {
-		return rec, nil
-	}
-	if err == nil {
-		err = placeFormat.Unmarshal(path.Join(v.place.path, stopList), text, &rec)
-	}
-	for i := range rec.Files {
-		rec.Files[i].Path = []byte(v.follow(string(rec.Files[i].Path)))
-	}
-	rec.Files = slices.DeleteFunc(rec.Files, func(f stoppedFile) bool { return job.Exempt(string(f.Path), v.j.cfg.Exempt) })
-	return rec, err
-}
-
-// copy returns the contents at the stop, and whether they were kept.
-func (was stoppedFile) copy(v *volume) ([]byte, bool) {
-	text, err := os.ReadFile(in(v.place.fd, record(stopDir, was.ID)))
-	return text, was.Copied && err == nil && int64(len(text)) == was.Stamp.Size
-}
-
-// compare says what has happened to a file since the stop; "" if its contents are the same.
-func (was stoppedFile) compare(v *volume) (now file, what string) {
-	now, err := v.lookFresh(unix.AT_FDCWD, string(was.Path))
-	switch {
-	case err != nil || now.id == nothing:
-		return now, wasRemoved
-	case now.id == was.ID && !v.differ(was.Stamp, now.stamp()):
-		return now, ""
-	}
-	switch verdict := was.compareContents(v, now); {
-	case verdict == filever.Same:
-		return now, ""
-	case now.id != was.ID:
-		return now, wasReplaced
-	case verdict == filever.Appended:
-		return now, wasAppended
-	}
-	return now, wasChanged
-}
-
-// asLeft gives a file the time that it had at the stop, if only that has changed.
-func (s *survey) asLeft(f file) file {
-	for _, was := range s.stop.Files[:min(len(s.stop.Files), mostExamined)] {
-		if was.ID == f.id && was.Stamp != f.stamp() && was.Stamp.Size == f.stamp().Size && was.Copied {
-			if now, what := was.compare(s.v); what == "" && now.id == f.id {
-				t := unix.NsecToTimespec(was.Stamp.Mtime)
-				f.st.Mtime.Sec, f.st.Mtime.Nsec = t.Sec, uint32(t.Nsec)
-			}
-		}
-	}
-	return f
-}
-
-// compareContents goes by the copy, or else by the samples, if all were read and it is still the same file.
-func (was stoppedFile) compareContents(v *volume, now file) filever.Verdict {
-	old, kept := was.copy(v)
-	then := filever.Version{Size: was.Stamp.Size, Mtime: was.Stamp.Mtime, Sum: was.Samples, Whole: kept}
-	sum := func(f *os.File, size int64) (string, error) { return samplesOf(f, size, 0), nil }
-	switch {
-	case !now.is(unix.S_IFREG), !kept && (now.id != was.ID || was.Samples == "" || strings.Contains(was.Samples, "-")):
-		return filever.Unknown
-	case kept:
-		then.Sum, sum = string(old), func(f *os.File, _ int64) (string, error) {
-			err := readPadded(f, old, 0)
-			return string(old), err
-		}
-	}
-	return filever.Compare(then, filever.At(string(was.Path), then.Size, sum))
 }

@@ -75,11 +75,11 @@ func saysTried(dir, kind string) bool {
 // untried returns a warning for each covered directory on a network file system where rollback has
 // not been tested.
 func (v *volume) untried() (warnings []string) {
-	if !v.remote {
+	if !v.store.remote {
 		return nil
 	}
-	kind := mountOf(v.mount).Kind
-	for _, r := range v.roots {
+	kind := mountOf(v.store.mount).Kind
+	for _, r := range v.store.roots {
 		if !v.isTried(r.path, kind) {
 			warnings = append(warnings, fmt.Sprintf("%s is on a file system (%s) on which it was never tried whether files go back: "+
 				"lam doctor --files %s -H HOST,HOST tries it", r.path, kind, r.path))
@@ -95,7 +95,7 @@ func (v *volume) isTried(dir, kind string) bool {
 			return false
 		}
 		d.close()
-		if d.mount != v.mount {
+		if d.mount != v.store.mount {
 			return false
 		}
 		if saysTried(dir, kind) {

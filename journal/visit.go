@@ -8,7 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/unmapped"
-	"github.com/lampause/lampause/journal/internal/gate"
 )
 
 // Records need no lock. A node looks, then publishes what it has found unless there is a record, and only then lets a
@@ -23,16 +22,16 @@ func (e *epoch) visit(s *spot) error {
 	if s.name == "" {
 		note = e.visitUnnamed
 	}
-	err := e.v.withRoom(func() error { return note(s) })
-	if err == nil || errors.Is(err, errMoved) || errors.Is(err, unix.ESTALE) && !e.isGone() {
+	err := e.v.store.withRoom(func() error { return note(s) })
+	if err == nil || errors.Is(err, errMoved) || errors.Is(err, unix.ESTALE) && !e.store.isGone() {
 		return err
 	}
-	e.loseName(s, err)
+	e.store.loseName(&s.dirEntry, err)
 	return nil
 }
 
 func (e *epoch) visitName(s *spot) error {
-	isNew, err := e.enter(s.dir, s.v == nil && !e.v.inRoots(s.dir.path))
+	isNew, err := e.enter(s.dir, s.v == nil && !e.v.store.inRoots(s.dir.path))
 	if err != nil {
 		return err
 	}
@@ -41,12 +40,12 @@ func (e *epoch) visitName(s *spot) error {
 		key = nameRecord(made, s.dir.id, s.name)
 	}
 	if s.first = false; !isNew || s.file.id == nothing || s.writes || s.renamed { // else it may be somebody else's, and stays
-		if s.first, err = e.table.Put(key, text); err != nil {
+		if s.first, err = e.store.table.Put(key, text); err != nil {
 			return err
 		}
 	}
 	if s.first {
-		e.v.space.added.add(0, e.v.recordCost())
+		e.v.store.space.added.add(0, e.v.recordCost())
 		e.markVisited(s)
 	} else if e.passThrough(s) {
 		if !s.file.is(unix.S_IFDIR) {
@@ -59,11 +58,11 @@ func (e *epoch) visitName(s *spot) error {
 		return nil
 	}
 	if s.first && isNew && s.writes {
-		e.markShared(s.file.id, s.path())
+		e.store.markShared(s.file.id, s.path())
 	}
 	// Whoever was first with the name may not have recorded the file yet.
 	if s.old = s.first && !isNew; !s.first && !isNew {
-		if text, _, err = e.table.Get(key); err != nil {
+		if text, _, err = e.store.table.Get(key); err != nil {
 			return err
 		}
 		s.old = text == string(s.file.id)
@@ -71,23 +70,19 @@ func (e *epoch) visitName(s *spot) error {
 	if s.old {
 		return e.noteFile(s)
 	}
-	_, s.old, err = e.table.Get(record(inodes, s.file.id))
+	_, s.old, err = e.store.table.Get(record(inodes, s.file.id))
 	return err
 }
 
 // contended names a spot for gate.Contention.
 func contended(s *spot) string { return digest(string(s.dir.id) + "/" + s.name) }
 
-func (e *epoch) contention() gate.Contention {
-	return gate.Contention{Dir: gate.Dir{FD: e.dir.fd, Remote: e.v.remote}, Patience: e.v.j.patience}
-}
-
 // passThrough tells other nodes that this one uses a name that it has not recorded, and reports whether that is new.
 func (e *epoch) passThrough(s *spot) bool {
-	if e.v.alone || e.hasVisited(s) {
+	if e.v.store.alone || e.hasVisited(s) {
 		return false
 	}
-	e.contention().Visit(contended(s))
+	e.store.contention().Visit(contended(s))
 	e.markVisited(s)
 	return true
 }
@@ -99,7 +94,7 @@ func (e *epoch) hasVisited(s *spot) bool {
 }
 
 func (e *epoch) markVisited(s *spot) {
-	if e.v.alone {
+	if e.v.store.alone {
 		return
 	}
 	e.mu.Lock()
@@ -112,23 +107,11 @@ func (e *epoch) markVisited(s *spot) {
 
 // visitUnnamed records the attributes of an open file, unless its only names are in journals.
 func (e *epoch) visitUnnamed(s *spot) error {
-	if s.old = e.has(record(inodes, s.file.id)); s.old || s.file.id == nothing || int(s.file.st.Nlink) <= e.v.holds(s.file.id) {
+	if s.old = e.store.has(record(inodes, s.file.id)); s.old || s.file.id == nothing || int(s.file.st.Nlink) <= e.v.store.holds(s.file.id) {
 		return nil
 	}
 	s.old = true
 	return e.noteFile(s)
-}
-
-// holds counts the names that a file has in the journals.
-func (v *volume) holds(id fileID) int {
-	n := 0
-	all, _ := v.epochs()
-	for _, e := range all {
-		if got, _, err := v.place.identify(path.Join(epochName(e), files, string(id))); err == nil && got == id {
-			n++
-		}
-	}
-	return n
 }
 
 // enter records the path to a directory, so that playback finds it, and reports whether the directory is newer than
@@ -147,7 +130,7 @@ func (e *epoch) enter(d folder, outside bool) (isNew bool, err error) {
 	if isNew {
 		kind = made
 	}
-	if _, err := e.table.Put(record(kind, d.id), ""); err != nil {
+	if _, err := e.store.table.Put(record(kind, d.id), ""); err != nil {
 		return false, err
 	}
 	e.mu.Lock()
@@ -166,18 +149,18 @@ func (e *epoch) reach(d folder, outside bool) (isNew bool, err error) {
 		return false, err
 	}
 	defer parent.close()
-	s := &spot{dir: parent, name: path.Base(d.path), v: e.v}
+	s := &spot{dirEntry: dirEntry{dir: parent, name: path.Base(d.path)}, v: e.v}
 	if outside || e.v.isTop(d.path) {
 		s.dir, s.name = d, ""
 		if s.file, err = d.look(""); err == nil {
-			_, err = e.table.Put(record(tops, d.id), d.path)
+			_, err = e.store.table.Put(record(tops, d.id), d.path)
 		}
 		if err != nil {
 			return false, err
 		}
 		return false, e.noteFile(s)
 	}
-	if err := s.look(e.v.remote); err != nil {
+	if err := s.look(e.v.store.remote); err != nil {
 		return false, err
 	}
 	if s.file.id != d.id {
@@ -200,15 +183,15 @@ func (e *epoch) astray(d folder) (isNew bool, _ error) {
 	switch {
 	case missed < attempts:
 		return false, errMoved
-	case e.has(record(inodes, d.id)): // whoever moved it has recorded that
+	case e.store.has(record(inodes, d.id)): // whoever moved it has recorded that
 		return false, nil
-	case e.has(record(made, d.id)):
+	case e.store.has(record(made, d.id)):
 		return true, nil
-	case !e.v.remote:
+	case !e.v.store.remote:
 		return false, errMoved
 	}
-	e.v.tell(d.path + " was moved on another node: what is changed in it may not go back")
-	s := &spot{dir: d}
+	e.v.store.report.tell(d.path + " was moved on another node: what is changed in it may not go back")
+	s := &spot{dirEntry: dirEntry{dir: d}}
 	if err := s.look(false); err != nil {
 		return false, err
 	}
@@ -218,10 +201,10 @@ func (e *epoch) astray(d folder) (isNew bool, _ error) {
 // noteFile records the attributes that a file was found with, not its contents.
 func (e *epoch) noteFile(s *spot) error {
 	f, key := s.file, record(inodes, s.file.id)
-	if e.table.Knows(key) {
+	if e.store.table.Knows(key) {
 		return nil
 	}
-	if e.v.remote {
+	if e.v.store.remote {
 		var err error
 		if f, err = s.dir.stat(s.name, unix.AT_STATX_FORCE_SYNC); err != nil {
 			return err
@@ -233,7 +216,7 @@ func (e *epoch) noteFile(s *spot) error {
 		mode: uint32(f.st.Mode), uid: f.st.Uid, gid: f.st.Gid, size: int64(f.st.Size),
 		mtime: unix.Timespec{Sec: f.st.Mtime.Sec, Nsec: int64(f.st.Mtime.Nsec)},
 	}
-	if e.v.format > 2 {
+	if e.v.store.format > 2 {
 		a.ino, a.ctime = f.st.Ino, f.ctime()
 	}
 	name := in(s.dir.fd, s.name)
@@ -241,15 +224,15 @@ func (e *epoch) noteFile(s *spot) error {
 	if !f.is(unix.S_IFLNK) {
 		x, err := readXattrs(name)
 		if a.xattrs = len(x) > 0; a.xattrs {
-			err = e.saveXattrs(f.id, x)
+			err = e.store.saveXattrs(f.id, x)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	first, err := e.table.Put(key, a.String())
+	first, err := e.store.table.Put(key, a.String())
 	if first {
-		e.v.space.added.add(0, e.v.recordCost())
+		e.v.store.space.added.add(0, e.v.recordCost())
 		e.forgetParts(f.id) // it may have been outside until now
 	}
 	return err
@@ -257,20 +240,20 @@ func (e *epoch) noteFile(s *spot) error {
 
 // put makes a record that a call on a spot needs, and reports whether it is the first.
 func (e *epoch) put(s *spot, key, text string) (first bool) {
-	err := e.v.withRoom(func() (err error) {
-		first, err = e.table.Put(key, text)
+	err := e.v.store.withRoom(func() (err error) {
+		first, err = e.store.table.Put(key, text)
 		return err
 	})
 	if err != nil {
-		e.loseName(s, fmt.Errorf("%s: %w", key, err))
+		e.store.loseName(&s.dirEntry, fmt.Errorf("%s: %w", key, err))
 	}
 	return first
 }
 
 // commit writes the records and the evidence that have to precede a call.
 func (e *epoch) commit(s *spot) {
-	if err := e.v.withRoom(e.table.Commit); err != nil {
-		e.loseName(s, err)
+	if err := e.v.store.withRoom(e.store.table.Commit); err != nil {
+		e.store.loseName(&s.dirEntry, err)
 	}
 	e.watcher.Commit()
 }
@@ -284,24 +267,24 @@ func (p *preparation) keepRemoved(s *spot, moves bool) error {
 	switch {
 	case !s.old || f.is(unix.S_IFDIR):
 		return nil
-	case !f.last() && p.v.alone && p.excludes < thisNode: // another call may remove the other name
+	case !f.last() && p.v.store.alone && p.excludes < thisNode: // another call may remove the other name
 		return thisNode
 	case unix.Faccessat(s.dir.fd, ".", unix.W_OK, 0) != nil && p.answers():
 		return nil // the call fails
-	case e.canBeMade(f) && f.last():
+	case e.store.canBeMade(f) && f.last():
 		e.put(s, record(unlinked, f.id), lastName)
 		return nil
 	case !f.last():
 		// Of two nodes that remove its names at once, one is the second. On NFS a name may be a silly one. Playback does not
 		// search followed trees.
 		first := e.put(s, record(unlinked, f.id), "-")
-		mayRemain := (first || p.v.alone) && !p.v.remote && !s.followed && int(f.st.Nlink)-p.v.holds(f.id) > 1
-		if e.canBeMade(f) || mayRemain && copyInsteadOfLink(e, s) {
+		mayRemain := (first || p.v.store.alone) && !p.v.store.remote && !s.followed && int(f.st.Nlink)-p.v.store.holds(f.id) > 1
+		if e.store.canBeMade(f) || mayRemain && copyInsteadOfLink(e, s) {
 			return nil
 		}
 	}
-	p.v.space.added.add(f.takes(), 1)
-	err := p.v.withRoom(func() error { return e.linkIn(s) })
+	p.v.store.space.added.add(f.takes(), 1)
+	err := p.v.store.withRoom(func() error { return e.linkIn(s) })
 	if err == nil || errors.Is(err, errMoved) {
 		return err
 	}
@@ -311,16 +294,16 @@ func (p *preparation) keepRemoved(s *spot, moves bool) error {
 		if p.excludes < p.v.everywhere() {
 			return p.v.everywhere()
 		}
-		if p.in.Caller.Commit() && p.j.disk.rename(s.dir.fd, s.name, e.dir.fd, record(files, f.id), 0) == nil {
+		if p.in.Caller.Commit() && p.j.env.disk.rename(s.dir.fd, s.name, e.store.dir.fd, record(files, f.id), 0) == nil {
 			p.res.Answered = true
 			return nil
 		}
 	}
 	if !f.is(unix.S_IFREG) || isFull(err) {
-		e.loseFile(f.id, s.path(), err)
+		e.store.loseFile(f.id, s.path(), err)
 		return nil
 	}
-	return e.keepContents(s)
+	return e.store.keepContents(&s.dirEntry)
 }
 
 // linkIn links the file of a spot into the journal, unless that has it.
@@ -330,13 +313,13 @@ func (e *epoch) linkIn(s *spot) error {
 		return err
 	}
 	defer pinned.close()
-	err = e.v.j.disk.do("link", func() error {
-		return unix.Linkat(unix.AT_FDCWD, in(pinned.fd, ""), e.dir.fd, record(files, s.file.id), unix.AT_SYMLINK_FOLLOW)
+	err = e.v.store.disk.do("link", func() error {
+		return unix.Linkat(unix.AT_FDCWD, in(pinned.fd, ""), e.store.dir.fd, record(files, s.file.id), unix.AT_SYMLINK_FOLLOW)
 	})
 	switch {
 	case errors.Is(err, unix.EEXIST):
 		return nil
-	case vanished(err) && !e.isGone():
+	case vanished(err) && !e.store.isGone():
 		return errMoved
 	}
 	return err

@@ -4,7 +4,7 @@ import "golang.org/x/sys/unix"
 
 // WantsWrites reports whether announcing the writes to an open file, such as /proc/1/fd/3, spares copies of it.
 func (j *Journal) WantsWrites(file string) bool {
-	return j.holdsFor(file, func(v *volume, _ fileID) bool { return v.needsBlocks() })
+	return j.holdsFor(file, func(v *volume, _ fileID) bool { return v.store.needsBlocks() })
 }
 
 // NeedsWrites reports whether the current epoch counts on being told of the writes to a file. If they are not
@@ -12,8 +12,8 @@ func (j *Journal) WantsWrites(file string) bool {
 func (j *Journal) NeedsWrites(file string) bool {
 	return j.holdsFor(file, func(v *volume, id fileID) (needs bool) {
 		v.inEpoch(func(e *epoch) {
-			held := e.has(record(holdings, id)) && !e.has(record(samples, id))
-			needs = e.mustCopy(id) && (held || e.has(record(blocks, id))) || held && !e.has(record(inodes, id))
+			held := e.store.has(record(holdings, id)) && !e.store.has(record(samples, id))
+			needs = e.store.mustCopy(id) && (held || e.store.has(record(blocks, id))) || held && !e.store.has(record(inodes, id))
 		})
 		return needs
 	})
@@ -32,6 +32,6 @@ func (j *Journal) holdsFor(file string, test func(*volume, fileID) bool) bool {
 	if err != nil || s.v == nil {
 		return false
 	}
-	id, _, err := s.v.at(fd).identify("")
+	id, _, err := s.v.store.at(fd).identify("")
 	return err == nil && test(s.v, id)
 }

@@ -60,7 +60,7 @@ func TestPurgedJournalIsNamed(t *testing.T) {
 
 func TestJobCannotChangeItsJournal(t *testing.T) {
 	r := newRig(t)
-	name := call.Name{Dir: unix.AT_FDCWD, Path: r.j.volumes[0].place.path + "/README"}
+	name := call.Name{Dir: unix.AT_FDCWD, Path: r.j.volumes[0].store.place.path + "/README"}
 	for op, want := range map[call.Op]unix.Errno{call.Unlink: 0, call.Permissions: 0, call.Overwrite: unix.ENOENT} {
 		if res, err := r.j.Prepare(call.Intent{Op: op, Name: name, Caller: &self{trusts: true}}); err != nil || !res.Answered || res.Errno != want {
 			t.Errorf("call %d: %+v, %v", op, res, err)

@@ -29,15 +29,16 @@ func LogWrites(c Config, dir string) error {
 
 // lazyWriteLog is opened at the job's first change.
 type lazyWriteLog struct {
+	first  *diskVolume // has the link
 	once   sync.Once
 	writer *writelog.Writer
 }
 
 // writeLog returns nil unless LogWrites was called.
 func (v *volume) writeLog() *writelog.Writer {
-	l := &v.j.writes
+	l := v.writes
 	l.once.Do(func() {
-		if dir, err := readLink(v.j.volumes[0].place.fd, writeLogLink); err == nil && !v.j.found {
+		if dir, err := readLink(l.first.place.fd, writeLogLink); err == nil && !v.store.found {
 			l.writer = writelog.Create(mask.Reach(dir))
 		}
 	})

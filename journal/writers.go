@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -70,7 +69,7 @@ func (k *keeping) keep(w Writer, late bool, imaged map[string]bool) (note string
 		defer k.classifying.Unlock()
 		k.j.holdOutside(w, nil, true)
 		for _, v := range k.j.volumes {
-			v.inEpoch((*epoch).untrack)
+			v.inEpoch(func(e *epoch) { e.store.untrack() })
 		}
 		return w.path() + " is still on its way to the file server, which is slow: what is changed in place may stay", nil
 	}
@@ -103,19 +102,19 @@ func (k *keeping) attempt(fd int, w Writer, imaged bool) (note string, err error
 	k.j.holdOutside(w, s, false)
 	k.classifying.Unlock()
 	defer s.close()
-	if err != nil || s.v == nil || below(s.path(), s.v.place.path) {
+	if err != nil || s.v == nil || below(s.path(), s.v.store.place.path) {
 		return "", err
 	}
 	v := s.v
 	defer v.gate.Enter().Finish()
 	v.inEpoch(func(e *epoch) {
-		id, _, _ := v.at(fd).identify("") // else the look fails
-		defer e.lockFile(id, v.remote)()
-		if err = s.look(v.remote); err != nil || s.file.id != id {
+		id, _, _ := v.store.at(fd).identify("") // else the look fails
+		defer e.store.lockFile(id, v.store.remote)()
+		if err = s.look(v.store.remote); err != nil || s.file.id != id {
 			err = errors.Join(err, errMoved)
 			return
 		}
-		noted := v.remote && e.has(record(inodes, id))
+		noted := v.store.remote && e.store.has(record(inodes, id))
 		if err = e.visit(s); err == nil && s.file.is(unix.S_IFREG) { // no attempt may follow noteAgain
 			again := noted && e.noteAgain(s)
 			w.Imaged = imaged
@@ -135,12 +134,12 @@ func (k *keeping) hold(e *epoch, s *spot, w Writer, again bool) (note string, er
 		return "", err
 	}
 	h := holding{appends: w.Append, stamp: f.stamp()}
-	if rec := record(holdings, f.id); !h.appends || !e.has(rec) {
-		if h.appends && !w.Leased && !e.v.remote { // there, other nodes' writes may still be arriving
+	if rec := record(holdings, f.id); !h.appends || !e.store.has(rec) {
+		if h.appends && !w.Leased && !e.v.store.remote { // there, other nodes' writes may still be arriving
 			h.ends = endsOf(in(s.dir.fd, s.name), h.Size)
 		}
-		if e.table.Set(rec, h.String()) != nil {
-			e.untrack()
+		if e.store.table.Set(rec, h.String()) != nil {
+			e.store.untrack()
 		}
 	}
 	var flags access.Flags
@@ -164,27 +163,27 @@ func (k *keeping) hold(e *epoch, s *spot, w Writer, again bool) (note string, er
 func (k *keeping) keepContents(e *epoch, s *spot, w Writer, again, announced bool) (note string, err error) {
 	f, size := s.file, s.file.stamp().Size
 	switch {
-	case !s.old || w.Append && !again && !w.Leased || !e.mustCopy(f.id):
+	case !s.old || w.Append && !again && !w.Leased || !e.store.mustCopy(f.id):
 		return "", nil
 	case w.Leased:
 		note = s.path() + " has a lease (F_SETLEASE) that a copy would break: what is changed in place stays"
-		return note, e.note(record(losses, f.id), inDoubt+note)
+		return note, e.store.note(record(losses, f.id), inDoubt+note)
 	case announced:
 		e.v.announce(f.id)
 		return "", nil
 	case again || size <= largestAtEpoch && k.takeQuick(size):
-		return "", e.keepLocked(s)
-	case w.Imaged || e.shares(s):
+		return "", e.store.keepLocked(&s.dirEntry)
+	case w.Imaged || e.store.shares(&s.dirEntry):
 		return "", nil
 	case w.Copy && k.mayCopy(e.v, min(size, f.takes())):
-		return "", e.keepLocked(s)
+		return "", e.store.keepLocked(&s.dirEntry)
 	case !w.Update:
-		e.sample(s)
+		e.store.sample(&s.dirEntry)
 		return "", nil
 	}
 	note = s.path() + " (" + job.SizeText(size) + ") is too large to be kept at each checkpoint: what is changed in place stays"
-	k.j.recordLoss(e.n, note)
-	return note, e.note(record(losses, f.id), note)
+	k.j.env.tracker.recordLoss(e.store.n, note)
+	return note, e.store.note(record(losses, f.id), note)
 }
 
 func (k *keeping) takeQuick(bytes int64) bool { return take(&k.left, bytes) }
@@ -203,7 +202,7 @@ func take(budget *atomic.Int64, n int64) bool {
 // a file that cannot be rolled back.
 func (k *keeping) mayCopy(v *volume, bytes int64) bool {
 	budget := new(atomic.Int64)
-	if budget.Store(min(v.j.cfg.Largest, defaultLargest)); v.remote {
+	if budget.Store(min(v.store.largest, defaultLargest)); v.store.remote {
 		budget.Store(budget.Load() / 8)
 	}
 	left, _ := k.copied.LoadOrStore(v, budget)
@@ -234,14 +233,14 @@ func (j *Journal) send(ctx context.Context, writers []Writer) (late map[int]bool
 			if name, err := readLink(unix.AT_FDCWD, w.File); err == nil {
 				askAgain(unix.AT_FDCWD, name) // before it is opened again
 			}
-			if f, err := j.disk.openToRead(w.File); err == nil {
-				_ = j.disk.do("sync", f.Sync) // the program gets any error at its next call
+			if f, err := j.env.disk.openToRead(w.File); err == nil {
+				_ = j.env.disk.do("sync", f.Sync) // the program gets any error at its next call
 				_ = f.Close()
 			}
 		})
 	}
 	for len(late) > 0 {
-		wait, stop := context.WithTimeout(ctx, j.patience)
+		wait, stop := context.WithTimeout(ctx, j.env.patience)
 		select {
 		case i := <-sent:
 			delete(late, i)
@@ -278,29 +277,21 @@ func (j *Journal) flush() (waits []chan struct{}) {
 		v.quiesce()
 		v.forget()               // a rollback opens the files, too
 		if v.inUse.Swap(false) { // where locks are local, another node may have taken the job for stopped
-			_ = v.dropStop()
+			_ = dropStop(v.store)
 		}
 		v.claim = ""
-		if !v.remote {
+		if !v.store.remote {
 			continue
 		}
 		done := make(chan struct{})
 		waits = append(waits, done)
-		fd := int(v.count.Fd()) // stays open as long as wg has goroutines
+		fd := int(v.store.count.Fd()) // stays open as long as wg has goroutines
 		j.wg.Go(func() {
 			defer close(done)
-			_ = j.disk.do("sync", func() error { return unix.Syncfs(fd) }) // refused data does not arrive later
+			_ = j.env.disk.do("sync", func() error { return unix.Syncfs(fd) }) // refused data does not arrive later
 		})
 	}
 	return waits
-}
-
-// forgetContents drops this node's cache of a file. If several nodes write the file at once, the
-// cached contents may never have been on the server.
-func (v *volume) forgetContents(f *os.File) {
-	if v.remote {
-		_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
-	}
 }
 
 // isRemote reports, without asking a server, whether a writer's file is on a remote volume.
@@ -311,7 +302,7 @@ func (j *Journal) isRemote(w Writer) bool {
 	}
 	defer func() { _ = unix.Close(fd) }()
 	_, mount, err := identify(fd, "")
-	return err == nil && slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.remote && reaches(mount, v) })
+	return err == nil && slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.store.remote && v.store.reaches(mount) })
 }
 
 // noteAgain notes a file again after all writes to it were flushed, because earlier records of
@@ -319,22 +310,18 @@ func (j *Journal) isRemote(w Writer) bool {
 // whether the contents had been kept, and so must be kept again.
 func (e *epoch) noteAgain(s *spot) (again bool) {
 	id := s.file.id
-	if e.hasBlocks(id) { // the others abandoned the checkpoint and ran on
+	if e.store.hasBlocks(id) { // the others abandoned the checkpoint and ran on
 		return false
 	}
-	_, again, _ = e.table.Reread(record(contents, id))
-	_, sampled, _ := e.table.Reread(record(samples, id))
+	_, again, _ = e.store.table.Reread(record(contents, id))
+	_, sampled, _ := e.store.table.Reread(record(samples, id))
 	for _, kind := range []string{inodes, contents, samples} {
-		_ = e.table.Remove(record(kind, id))
+		_ = e.store.table.Remove(record(kind, id))
 	}
-	if err := e.v.withRoom(func() error { return e.noteFile(s) }); err != nil {
-		e.loseName(s, err)
+	if err := e.v.store.withRoom(func() error { return e.noteFile(s) }); err != nil {
+		e.store.loseName(&s.dirEntry, err)
 	} else if sampled {
-		e.sample(s)
+		e.store.sample(&s.dirEntry)
 	}
 	return again
 }
-
-// inDoubt begins the record in losses of a file that could not be read at the epoch. Its length is
-// restored, and nothing shows whether more has changed.
-const inDoubt = "? "

@@ -1,0 +1,135 @@
+package journal
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
+)
+
+var errFinal = errors.New("the journals are being removed")
+
+// markPlaying keeps the journals from being removed until the file is closed.
+func (r rollback) markPlaying(ctx context.Context) (*os.File, error) {
+	f, err := r.v.openFile(playing)
+	if err != nil {
+		return nil, err
+	}
+	busy := func() bool { return lockFile(f, unix.F_WRLCK) == unix.EAGAIN }
+	if !busy() {
+		return f, nil
+	}
+	if lockFile(f, unix.F_RDLCK) == nil {
+		return nil, errors.Join(errFinal, f.Close())
+	}
+	// A lost node may hold the lock for some time, though its playback has ended.
+	if wait(ctx, func() bool { return !busy() }); !busy() {
+		return f, nil
+	}
+	var st unix.Stat_t
+	if err := errors.Join(unix.Fstat(int(f.Fd()), &st), f.Close()); err != nil {
+		return nil, err
+	}
+	return r.replaceMark(st.Size)
+}
+
+// replaceMark replaces the file that a lost node has locked. At every moment there is a file that
+// gives the epoch.
+func (r rollback) replaceMark(size int64) (*os.File, error) {
+	d, tmp := r.v.disk, playing+"-"+rand.Text()
+	f, err := d.create(r.v.place.fd, tmp, 0)
+	if err != nil {
+		return nil, err
+	}
+	_ = lockFile(f, unix.F_WRLCK)
+	if err = d.truncate(f, size); err == nil {
+		err = d.rename(r.v.place.fd, tmp, r.v.place.fd, playing, 0)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// finish completes a playback that was killed, and blocks new playbacks until the file is closed.
+func (r rollback) finish() (*os.File, error) {
+	for {
+		f, err := r.v.openFile(playing)
+		if err != nil {
+			return nil, err
+		}
+		alone := lockFile(f, unix.F_WRLCK)
+		if alone == unix.EAGAIN && lockFile(f, unix.F_RDLCK) != nil {
+			return nil, errors.Join(errPlaying, f.Close())
+		}
+		var st unix.Stat_t
+		if err = unix.Fstat(int(f.Fd()), &st); err == nil && st.Nlink == 0 {
+			_ = f.Close()
+			continue
+		}
+		if err == nil && st.Size > 0 && alone != nil { // no locks: the player may still be alive
+			return nil, errors.Join(errPlaying, f.Close())
+		}
+		if err == nil {
+			err = r.resume(context.Background(), f)
+		}
+		if err != nil {
+			return nil, errors.Join(err, f.Close())
+		}
+		_ = lockFile(f, unix.F_RDLCK) // others may help
+		return f, nil
+	}
+}
+
+// resume completes the playback that mark records.
+func (r rollback) resume(ctx context.Context, mark *os.File) error {
+	var st unix.Stat_t
+	if err := unix.Fstat(int(mark.Fd()), &st); err != nil || st.Size == 0 {
+		return err
+	}
+	to, err := r.markedTarget(st.Size)
+	if err != nil {
+		return err
+	}
+	if _, err := r.playTo(ctx, mark, to, job.ConflictLeave); err != nil && !errors.Is(err, errUnknownEpoch) {
+		return fmt.Errorf("files are on their way back to epoch %d: %w", to, err)
+	}
+	return nil
+}
+
+// toStart names a link that makes the length 1 of the file playing stand for epoch 0, as the length 0
+// means that no playback is unfinished.
+func toStart() string { return path.Join(epochName(0), playing) }
+
+// markTarget records in mark that a playback to an epoch is unfinished.
+func (r rollback) markTarget(mark *os.File, to job.Epoch) error {
+	var err error
+	switch {
+	case to == 0:
+		err = r.v.disk.symlink("-", r.v.place.fd, toStart())
+	case r.v.has(0):
+		if err = r.v.disk.unlink(r.v.place.fd, toStart()); vanished(err) {
+			err = nil
+		}
+	}
+	if err != nil && !errors.Is(err, unix.EEXIST) {
+		return err
+	}
+	return r.v.disk.truncate(mark, int64(max(to, 1))) //nolint:gosec // far from the limit
+}
+
+// markedTarget is the inverse of markTarget, for a mark that is not empty.
+func (r rollback) markedTarget(length int64) (job.Epoch, error) {
+	if length == 1 {
+		if _, err := readLink(r.v.place.fd, toStart()); !vanished(err) {
+			return 0, err
+		}
+	}
+	return job.Epoch(length), nil //nolint:gosec // a length
+}
