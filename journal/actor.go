@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // Actor simulates a process of a job: it changes files at random, through its own Journal. It uses
@@ -208,6 +209,6 @@ func (a *Actor) put(f *os.File, format string) {
 func (a *Actor) lock(f *os.File) (unlock func()) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	wait(ctx, func() bool { return !errors.Is(lockFile(f, unix.F_WRLCK), unix.EAGAIN) })
-	return func() { _ = lockFile(f, unix.F_UNLCK) }
+	vfs.Poll(ctx, func() bool { return !errors.Is(vfs.LockFile(f, unix.F_WRLCK), unix.EAGAIN) })
+	return func() { _ = vfs.LockFile(f, unix.F_UNLCK) }
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // TestInRemovedDirectory is a process whose working directory goes: its neighbours are where
@@ -25,7 +27,7 @@ func TestInRemovedDirectory(t *testing.T) {
 			r.ok(err)
 			defer func() { _ = unix.Close(fd) }()
 			remove(r)
-			if p, err := pathOf(fd); err != nil || p != filepath.Join(r.dir, "d")+" (deleted)" {
+			if p, err := vfs.PathOf(fd); err != nil || p != filepath.Join(r.dir, "d")+" (deleted)" {
 				t.Errorf("the directory is %q: %v", p, err)
 			}
 			out, err := r.j.Open(At{fd, "../result"}, unix.O_CREAT|unix.O_WRONLY, 0o644)

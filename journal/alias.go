@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // A bind mount gives a directory a second path. Its changes must go into one journal whichever path a call uses: that of
@@ -25,15 +26,15 @@ type alias struct {
 func findAliases(j *Journal) (all []alias) {
 	mounts, _ := procfs.Mounts(procfs.Self) // without /proc nothing is recorded
 	for _, v := range j.volumes {
-		own := slices.IndexFunc(mounts, func(m procfs.Mount) bool { return m.ID == v.store.mount })
-		if own < 0 || v.store.logOnly {
+		own := slices.IndexFunc(mounts, func(m procfs.Mount) bool { return m.ID == v.store.Mount })
+		if own < 0 || v.store.LogOnly {
 			continue
 		}
-		for _, dir := range v.store.dirs() {
+		for _, dir := range v.store.Dirs() {
 			for i := range mounts {
 				if a, ok := aliasOf(dir, &mounts[own], &mounts[i]); ok {
 					all = append(all, a)
-					v.store.aliases.Store(a.mount, true)
+					v.store.Aliases.Store(a.mount, true)
 				}
 			}
 		}
@@ -47,13 +48,13 @@ func findAliases(j *Journal) (all []alias) {
 
 // aliasOf returns how a mount shows a directory of the mount own.
 func aliasOf(dir string, own, m *procfs.Mount) (alias, bool) {
-	if m.Major != own.Major || m.Minor != own.Minor || !below(dir, own.Point) {
+	if m.Major != own.Major || m.Minor != own.Minor || !vfs.Below(dir, own.Point) {
 		return alias{}, false
 	}
 	switch tree := rebase(dir, own.Point, own.Root); {
-	case below(tree, m.Root):
+	case vfs.Below(tree, m.Root):
 		return alias{m.ID, rebase(tree, m.Root, m.Point), dir, tree}, true
-	case below(m.Root, tree):
+	case vfs.Below(m.Root, tree):
 		return alias{m.ID, m.Point, rebase(m.Root, tree, dir), tree}, true
 	}
 	return alias{}, false
@@ -63,14 +64,14 @@ func aliasOf(dir string, own, m *procfs.Mount) (alias, bool) {
 func rebase(name, from, to string) string { return path.Join(to, name[len(from):]) }
 
 // unalias opens a directory by the path that its journal uses, if that is in another mount. The caller holds j.mu.
-func unalias(j *Journal, d folder) (folder, bool) {
-	i := slices.IndexFunc(j.trees.aliases, func(a alias) bool { return a.mount == d.mount && below(d.path, a.from) })
+func unalias(j *Journal, d vfs.Dir) (vfs.Dir, bool) {
+	i := slices.IndexFunc(j.trees.aliases, func(a alias) bool { return a.mount == d.Mount && vfs.Below(d.Path, a.from) })
 	if i < 0 || j.trees.aliases[i].from == j.trees.aliases[i].to {
 		return d, false
 	}
-	covered, err := openFolder(unix.AT_FDCWD, rebase(d.path, j.trees.aliases[i].from, j.trees.aliases[i].to))
-	if err != nil || covered.id != d.id { // a mount hides it
-		covered.close()
+	covered, err := vfs.OpenDir(unix.AT_FDCWD, rebase(d.Path, j.trees.aliases[i].from, j.trees.aliases[i].to))
+	if err != nil || covered.ID != d.ID { // a mount hides it
+		covered.Close()
 		return d, false
 	}
 	return covered, true

@@ -12,6 +12,8 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/access"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // As long as all changes to a large file are announced, only the changed blocks are kept. Before an
@@ -60,24 +62,24 @@ func (p *parts) add(i, end int64) {
 }
 
 // lacks is parts.lacks for a file. p is nil before this node's first write to it.
-func (e *epoch) lacks(id fileID, at, n int64) (p *parts, i, end int64) {
+func (e *epoch) lacks(id vfs.ID, at, n int64) (p *parts, i, end int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if p = e.parts[id]; p != nil {
-		i, end = p.lacks(e.v.store.block, at, n)
+		i, end = p.lacks(e.v.store.Block, at, n)
 	}
 	return p, i, end
 }
 
 // know starts caching which blocks of a file are kept.
-func (e *epoch) know(id fileID, size int64) {
+func (e *epoch) know(id vfs.ID, size int64) {
 	e.forgetParts(id)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.parts[id] = &parts{size: size, kept: map[int64]uint64{}}
 }
 
-func (e *epoch) forgetParts(id fileID) {
+func (e *epoch) forgetParts(id vfs.ID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if p := e.parts[id]; p != nil {
@@ -104,11 +106,11 @@ func (j *Journal) IsNoted(link At, part func() (at, n int64, err error)) (bool, 
 	defer j.mu.RUnlock()
 	noted := true
 	for _, v := range j.volumes {
-		if !v.store.reaches(who.Mount) {
+		if !v.store.Reaches(who.Mount) {
 			continue
 		}
-		id := idOf(who)
-		if v.store.ids != nil {
+		id := vfs.IDOf(who)
+		if v.store.IDs != nil {
 			id = identifyBehind(v, link)
 		}
 		v.inEpoch(func(e *epoch) {
@@ -126,13 +128,13 @@ func (j *Journal) IsNoted(link At, part func() (at, n int64, err error)) (bool, 
 }
 
 // identifyBehind returns the ID of the file that a link of /proc leads to.
-func identifyBehind(v *volume, link At) fileID {
+func identifyBehind(v *volume, link At) vfs.ID {
 	fd, err := unix.Openat(link.Dir, link.Name, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return nothing
+		return vfs.Nothing
 	}
 	defer unix.Close(fd)
-	id, _, _ := v.store.at(fd).identify("") // nothing, then
+	id, _, _ := v.store.At(fd).Identify("") // nothing, then
 	return id
 }
 
@@ -154,13 +156,13 @@ func (j *Journal) NoteUnannounced(fd int) error { return j.onOpen(fd, (*epoch).k
 func (j *Journal) onOpen(fd int, keep func(e *epoch, s *spot) error) error {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	_, mount, err := identify(fd, "")
+	_, mount, err := vfs.Identify(fd, "")
 	if err != nil {
 		return err
 	}
 	err = ErrOutside
 	for _, v := range j.volumes {
-		if v.store.reaches(mount) && !v.store.logOnly {
+		if v.store.Reaches(mount) && !v.store.LogOnly {
 			if err = v.onOpen(fd, j.classify, keep); err != nil {
 				return err
 			}
@@ -173,52 +175,52 @@ var errLeaseExpired = errors.New("a node stalled while it was saving the file, a
 
 func (v *volume) onOpen(fd int, classify func(*spot) error, keep func(e *epoch, s *spot) error) (err error) {
 	defer v.gate.Enter().Finish() // the write need not be waited for
-	s := &spot{dirEntry: dirEntry{dir: v.store.at(fd)}, lent: true, v: v}
-	if s.dir.path, err = pathOf(fd); err != nil {
+	s := &spot{Entry: vfs.Entry{Dir: v.store.At(fd)}, lent: true, v: v}
+	if s.Dir.Path, err = vfs.PathOf(fd); err != nil {
 		return err
 	}
-	if err := s.look(false); err != nil || s.file.id == nothing {
+	if err := s.look(false); err != nil || s.File.ID == vfs.Nothing {
 		return err
 	}
 	v.inEpoch(func(e *epoch) {
 		defer v.late.changed(e)
 		defer e.commit(s)
-		if p, _, _ := e.lacks(s.file.id, 0, 0); p == nil && !e.meet(s, classify) {
+		if p, _, _ := e.lacks(s.File.ID, 0, 0); p == nil && !e.meet(s, classify) {
 			return
 		}
-		unlock := e.store.lockFile(s.file.id, true)
+		unlock := e.store.LockFile(s.File.ID, true)
 		defer func() {
-			if !unlock() && e.store.hasBlocks(s.file.id) { // this node may have saved what another had already overwritten
-				e.store.lose(s.file.id, s.path(), errLeaseExpired)
+			if !unlock() && e.store.HasBlocks(s.File.ID) { // this node may have saved what another had already overwritten
+				e.store.Lose(s.File.ID, s.Path(), errLeaseExpired)
 			}
 		}()
 		err = keep(e, s)
 	})
-	if v.store.space.added.isNotable() {
-		v.store.space.ease()
+	if v.store.Space.Added.IsNotable() {
+		v.store.Space.Ease()
 	}
 	return err
 }
 
 // meet precedes this node's first announced write to a file in the epoch, and reports whether it is a file of that.
 func (e *epoch) meet(s *spot, classify func(*spot) error) bool {
-	id := s.file.id
+	id := s.File.ID
 	watched := e.watcher.Writing(string(id))
-	if e.v.store.remote {
-		askAgain(unix.AT_FDCWD, s.dir.path) // before it is opened again
+	if e.v.store.Remote {
+		vfs.AskAgain(unix.AT_FDCWD, s.Dir.Path) // before it is opened again
 	}
-	old := e.store.has(record(inodes, id))
+	old := e.store.Has(store.Record(store.Inodes, id))
 	for again := !old; again; { // another node has begun the epoch alone. A record of a file without a name would make it seem old
-		named, err := spotOf(s.dir.fd)
+		named, err := spotOf(s.Dir.FD)
 		again = false
-		if err == nil && named.name != "" && classify(named) == nil && named.v == e.v && named.look(e.v.store.remote) == nil {
-			again = named.file.id != id || e.visit(named) != nil
+		if err == nil && named.Name != "" && classify(named) == nil && named.v == e.v && named.look(e.v.store.Remote) == nil {
+			again = named.File.ID != id || e.visit(named) != nil
 			old = named.old
 		}
 		named.close()
 	}
 	if old && !watched {
-		e.watcher.Begin(s.watched(), "", s.file.found(), access.Blind, false)
+		e.watcher.Begin(s.watched(), "", s.File.Found(), access.Blind, false)
 	}
 	if !old {
 		e.v.keepFormer(s)
@@ -229,11 +231,11 @@ func (e *epoch) meet(s *spot, classify func(*spot) error) bool {
 
 // keepAll keeps all of an open file.
 func (e *epoch) keepAll(s *spot) (err error) {
-	if s.file.is(unix.S_IFREG) && e.store.mustCopy(s.file.id) {
-		err = e.store.keepLocked(&s.dirEntry)
+	if s.File.Is(unix.S_IFREG) && e.store.MustCopy(s.File.ID) {
+		err = e.store.KeepLocked(&s.Entry)
 	}
 	if err == nil {
-		e.know(s.file.id, 0)
+		e.know(s.File.ID, 0)
 	}
 	return err
 }
@@ -243,7 +245,7 @@ const runOfBlocks = 16
 
 // keepPart saves the blocks that hold a byte range of an open file.
 func (e *epoch) keepPart(s *spot, at, n int64) error {
-	id, block := s.file.id, e.v.store.block
+	id, block := s.File.ID, e.v.store.Block
 	p, i, end := e.lacks(id, at, n)
 	if p == nil {
 		if err := e.chooseHowToKeep(s); err != nil {
@@ -254,14 +256,14 @@ func (e *epoch) keepPart(s *spot, at, n int64) error {
 	if i == end {
 		return nil
 	}
-	if (end-i-1)*block > max(e.v.store.largest, longestWrite) || !e.store.mustCopy(id) {
+	if (end-i-1)*block > max(e.v.store.Largest, longestWrite) || !e.store.MustCopy(id) {
 		return e.keepAll(s)
 	}
-	if _, first, last := e.lacks(id, (i-1)*block, 1); e.v.store.remote && i > 0 && first == last { // the file is written from beginning to end
+	if _, first, last := e.lacks(id, (i-1)*block, 1); e.v.store.Remote && i > 0 && first == last { // the file is written from beginning to end
 		end = max(end, min(i+runOfBlocks, (p.size-1)/block+1))
 	}
-	if err := e.v.store.withRoom(func() error { return e.copyBlocks(s, p, i, end) }); err != nil {
-		e.store.lose(id, s.path(), err)
+	if err := e.v.store.WithRoom(func() error { return e.copyBlocks(s, p, i, end) }); err != nil {
+		e.store.Lose(id, s.Path(), err)
 		e.know(id, 0)
 		return nil
 	}
@@ -274,31 +276,31 @@ func (e *epoch) keepPart(s *spot, at, n int64) error {
 // chooseHowToKeep copies a small file, and prepares the blocks of a large one. A file with samples and
 // no blocks has another writer, whose changes are not announced.
 func (e *epoch) chooseHowToKeep(s *spot) error {
-	id := s.file.id
-	a, err := e.store.attributes(id)
-	if err != nil || !s.file.is(unix.S_IFREG) || !e.store.mustCopy(id) {
+	id := s.File.ID
+	a, err := e.store.Attributes(id)
+	if err != nil || !s.File.Is(unix.S_IFREG) || !e.store.MustCopy(id) {
 		return e.keepAll(s)
 	}
-	if !e.store.has(record(blocks, id)) {
-		if a.size <= fewBlocks*e.v.store.block || e.store.has(record(samples, id)) || e.store.shares(&s.dirEntry) {
+	if !e.store.Has(store.Record(store.Blocks, id)) {
+		if a.Size <= fewBlocks*e.v.store.Block || e.store.Has(store.Record(store.Samples, id)) || e.store.Shares(&s.Entry) {
 			return e.keepAll(s)
 		}
-		if err := e.v.store.withRoom(func() error { return e.v.store.disk.touch(e.store.dir.fd, record(blocks, id)) }); err != nil {
-			e.store.lose(id, s.path(), err)
+		if err := e.v.store.WithRoom(func() error { return e.v.store.Disk.Touch(e.store.Dir.FD, store.Record(store.Blocks, id)) }); err != nil {
+			e.store.Lose(id, s.Path(), err)
 			return e.keepAll(s)
 		}
-		e.store.sample(&s.dirEntry) // at a rollback, samples reveal unannounced changes
+		e.store.Sample(&s.Entry) // at a rollback, samples reveal unannounced changes
 	}
-	e.know(id, a.size)
+	e.know(id, a.Size)
 	return nil
 }
 
 // announce remembers until the next epoch that a file's contents depend on announced writes.
-func (v *volume) announce(id fileID) {
+func (v *volume) announce(id vfs.ID) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.announced == nil {
-		v.announced = map[fileID]bool{}
+		v.announced = map[vfs.ID]bool{}
 	}
 	v.announced[id] = true
 }
@@ -315,19 +317,19 @@ func (j *Journal) Suspect(writers func() []Writer) {
 
 // suspect is Suspect for the newest epoch that is older than before.
 func (v *volume) suspect(before job.Epoch, writers func() []Writer) {
-	all, _ := v.store.epochs()
+	all, _ := v.store.Epochs()
 	if all = slices.DeleteFunc(all, func(n job.Epoch) bool { return n >= before }); len(all) == 0 {
 		return
 	}
 	n := all[len(all)-1]
-	if len(v.announced) == 0 && isEmpty(v.store.place.fd, epochName(n)+"/"+blocks) {
+	if len(v.announced) == 0 && vfs.IsEmpty(v.store.Place.FD, store.EpochName(n)+"/"+store.Blocks) {
 		return
 	}
-	e, err := v.store.open(n)
+	e, err := v.store.Open(n)
 	if err != nil {
 		return // then it cannot be played back either
 	}
-	defer e.close()
+	defer e.Close()
 	for _, w := range writers() {
 		if w.Append || w.Announced {
 			continue
@@ -336,10 +338,10 @@ func (v *volume) suspect(before job.Epoch, writers func() []Writer) {
 		if err != nil {
 			continue // it is closed, or removed by another node
 		}
-		id, mount, _ := v.store.at(fd).identify("")
-		if v.store.reaches(mount) && (v.announced[id] || e.has(record(blocks, id))) && e.mustCopy(id) && !e.hasAll(id) {
-			name, _ := readLink(unix.AT_FDCWD, procfs.OwnFD(fd))
-			e.warn(id, name+" has a descriptor whose writes are not seen: what was changed through it stays")
+		id, mount, _ := v.store.At(fd).Identify("")
+		if v.store.Reaches(mount) && (v.announced[id] || e.Has(store.Record(store.Blocks, id))) && e.MustCopy(id) && !e.HasAll(id) {
+			name, _ := vfs.ReadLink(unix.AT_FDCWD, procfs.OwnFD(fd))
+			e.Warn(id, name+" has a descriptor whose writes are not seen: what was changed through it stays")
 		}
 		_ = unix.Close(fd)
 	}

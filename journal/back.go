@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 // back plays the journals of a volume back, unless another node has the claim.
@@ -14,11 +15,11 @@ func (v *volume) back(ctx context.Context, r rollback, to job.Epoch, claim strin
 	v.forget()
 	v.inUse.Store(false)
 	v.claim = claimed + claim
-	text := epochName(to)
+	text := store.EpochName(to)
 	if v.late.knowsFiles(to) {
 		text += withFiles
 	}
-	taken := v.store.disk.symlink(text, v.store.place.fd, v.claim)
+	taken := v.store.Disk.Symlink(text, v.store.Place.FD, v.claim)
 	if taken != nil && taken != unix.EEXIST {
 		return nil, taken
 	}
@@ -30,7 +31,7 @@ func (v *volume) back(ctx context.Context, r rollback, to job.Epoch, claim strin
 		return nil, err
 	}
 	defer func() { _ = mark.Close() }()
-	if !v.store.has(to) {
+	if !v.store.Has(to) {
 		if err := r.resume(ctx, mark); err != nil { // a playback from the job's former life
 			return nil, err
 		}
@@ -42,7 +43,7 @@ func (v *volume) back(ctx context.Context, r rollback, to job.Epoch, claim strin
 		if len(notes) == 0 { // else what was overrun may be among the files that stay
 			v.late.undone(overruns, to)
 		}
-		_ = unix.Symlinkat("-", v.store.place.fd, v.claim+played) // without it a node frees room only after its next change
+		_ = unix.Symlinkat("-", v.store.Place.FD, v.claim+store.PlayedSuffix) // without it a node frees room only after its next change
 	}
 	return notes, err
 }
@@ -50,12 +51,12 @@ func (v *volume) back(ctx context.Context, r rollback, to job.Epoch, claim strin
 // stay drops the journals of a former life of the job, whose epoch numbers differ from those it has
 // used elsewhere since then.
 func (v *volume) stay(to job.Epoch) (notes []job.Note, err error) {
-	links, _ := v.store.links(voidPrefix) // else drop fails, too
+	links, _ := v.store.Links(store.VoidPrefix) // else drop fails, too
 	err = v.drop(func(job.Epoch) bool { return true })
-	if len(v.store.roots) == 0 && len(links) == 0 && err == nil { // the job has not been to that disk since
-		return nil, errors.Join(v.store.make(to), v.store.retire())
+	if len(v.store.Roots) == 0 && len(links) == 0 && err == nil { // the job has not been to that disk since
+		return nil, errors.Join(v.store.MakeEpoch(to), v.store.Retire())
 	}
-	for _, dir := range v.store.dirs() {
+	for _, dir := range v.store.Dirs() {
 		notes = append(notes, job.Notef(job.NoteDirectory, "files in %s stay as they are: nobody noted how they were at epoch %d", dir, to))
 	}
 	return notes, err

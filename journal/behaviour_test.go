@@ -26,7 +26,7 @@ func TestOneNodePlays(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range steps {
 		j := journalOf(t, r.dir)
-		j.env.disk.before = func(op string) error {
+		j.env.Disk.Before = func(op string) error {
 			if op == "rename" {
 				steps[i]++
 			}
@@ -74,12 +74,12 @@ func TestSameClaim(t *testing.T) {
 	r.begin(1)
 	want := snapshot(t, r.dir)
 	r.unlink("a")
-	r.j.env.disk.before = killAt(8)
+	r.j.env.Disk.Before = killAt(8)
 	for range 2 {
 		if _, err := r.j.Back(t.Context(), 1, "a"); !errors.Is(err, errKilled) {
 			t.Fatal(err)
 		}
-		r.j.env.disk.before = nil
+		r.j.env.Disk.Before = nil
 	}
 	r.back(1, "b")
 	same(t, want, snapshot(t, r.dir))
@@ -93,7 +93,7 @@ func TestFormerLife(t *testing.T) {
 	r.j = journalOf(t, r.dir, local)
 	r.create("a", "a")
 	r.begin(1)
-	here := slices.IndexFunc(r.j.volumes, func(v *volume) bool { return v.store.covers(local) })
+	here := slices.IndexFunc(r.j.volumes, func(v *volume) bool { return v.store.Covers(local) })
 	away := r.j.volumes[1-here]
 	r.ok(away.begin(t.Context(), 2, r.j.stores))
 	want := snapshot(t, r.dir)
@@ -104,7 +104,7 @@ func TestFormerLife(t *testing.T) {
 		t.Errorf("notes: %q", notes)
 	}
 	same(t, want, snapshot(t, r.dir))
-	if all, err := r.j.volumes[here].store.epochs(); err != nil || len(all) > 0 {
+	if all, err := r.j.volumes[here].store.Epochs(); err != nil || len(all) > 0 {
 		t.Errorf("what was noted in the former life is still there: %d %v", all, err)
 	}
 }
@@ -113,7 +113,7 @@ func TestFormerLife(t *testing.T) {
 func TestWriters(t *testing.T) {
 	for _, remote := range []bool{false, true} {
 		r := newRig(t)
-		r.j.volumes[0].store.remote = remote
+		r.j.volumes[0].store.Remote = remote
 		large := strings.Repeat("x", largestAtEpoch+1)
 		var open []*os.File
 		var w []Writer
@@ -281,7 +281,7 @@ func TestJournalsRemoved(t *testing.T) {
 	r := newRig(t)
 	r.create("a", "a")
 	r.begin(1)
-	r.ok(os.RemoveAll(r.j.volumes[0].store.place.path))
+	r.ok(os.RemoveAll(r.j.volumes[0].store.Place.Path))
 	r.create("b", "b")
 	r.unlink("a")
 	r.j.volumes[0].forget()
@@ -307,7 +307,7 @@ func TestNoExchange(t *testing.T) {
 	r.mkdir("d")
 	r.begin(1)
 	want := snapshot(t, r.dir)
-	r.j.env.disk.before = func(op string) error {
+	r.j.env.Disk.Before = func(op string) error {
 		if op == "exchange" {
 			return unix.EINVAL
 		}

@@ -6,6 +6,9 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // fewBlocks is how many blocks are copied in one go. A file with no more blocks is copied whole.
@@ -17,21 +20,21 @@ func (e *epoch) copyBlocks(s *spot, p *parts, i, end int64) (err error) {
 	from, file := p.from, p.store
 	e.mu.Unlock()
 	if file == nil {
-		if from, err = e.v.store.disk.openToRead(in(s.dir.fd, s.name)); err != nil {
+		if from, err = e.v.store.Disk.OpenToRead(vfs.PathIn(s.Dir.FD, s.Name)); err != nil {
 			return err
 		}
-		if file, err = os.OpenFile(in(e.store.dir.fd, record(blocks, s.file.id)), os.O_RDWR, 0); err != nil {
+		if file, err = os.OpenFile(vfs.PathIn(e.store.Dir.FD, store.Record(store.Blocks, s.File.ID)), os.O_RDWR, 0); err != nil {
 			return errors.Join(err, from.Close())
 		}
-		if e.v.store.forgetContents(file); !e.keepOpen(p, from, file) {
+		if e.v.store.ForgetContents(file); !e.keepOpen(p, from, file) {
 			defer func() { err = errors.Join(err, from.Close(), file.Close()) }() // that sends the marks to a file server
 		}
 	}
-	to := blockFile{File: file, block: e.v.store.block}
+	to := store.BlockFile{File: file, Block: e.v.store.Block}
 	for i < end {
-		marks, err := to.marks(i, min(end, i+fewBlocks))
-		if err == nil && bytes.Contains(marks, []byte{unchanged}) {
-			err = e.fillStore(to, from, s.file.id, i, marks)
+		marks, err := to.Marks(i, min(end, i+fewBlocks))
+		if err == nil && bytes.Contains(marks, []byte{store.BlockUnchanged}) {
+			err = e.fillStore(to, from, s.File.ID, i, marks)
 		}
 		if err != nil {
 			return err
@@ -46,7 +49,7 @@ func (e *epoch) keepOpen(p *parts, from, store *os.File) bool {
 	const most = 64
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if !e.v.store.alone || len(e.parts) > most {
+	if !e.v.store.Alone || len(e.parts) > most {
 		return false
 	}
 	p.from, p.store = from, store
@@ -54,50 +57,50 @@ func (e *epoch) keepOpen(p *parts, from, store *os.File) bool {
 }
 
 // fillStore copies the blocks from i on that have no mark, and then marks them.
-func (e *epoch) fillStore(to blockFile, from *os.File, id fileID, i int64, marks []byte) error {
+func (e *epoch) fillStore(to store.BlockFile, from *os.File, id vfs.ID, i int64, marks []byte) error {
 	buffer, _ := e.v.buffers.Get().(*[]byte)
-	if size := to.block * int64(len(marks)); buffer == nil || int64(len(*buffer)) < size {
+	if size := to.Block * int64(len(marks)); buffer == nil || int64(len(*buffer)) < size {
 		buffer = new(make([]byte, size))
 	}
 	defer e.v.buffers.Put(buffer)
-	if err := e.v.readAnew(from, (*buffer)[:to.block*int64(len(marks))], i*to.block); err != nil {
+	if err := e.v.readAnew(from, (*buffer)[:to.Block*int64(len(marks))], i*to.Block); err != nil {
 		return err
 	}
 	for n := range marks {
-		b := (*buffer)[int64(n)*to.block:][:to.block]
-		if marks[n] != unchanged {
+		b := (*buffer)[int64(n)*to.Block:][:to.Block]
+		if marks[n] != store.BlockUnchanged {
 			continue
 		}
-		if marks[n] = zeros; b[0] != 0 || !bytes.Equal(b[1:], b[:len(b)-1]) {
-			marks[n] = copied
-			if err := e.v.store.disk.write(to.File, b, to.data(i+int64(n))); err != nil {
+		if marks[n] = store.BlockZeros; b[0] != 0 || !bytes.Equal(b[1:], b[:len(b)-1]) {
+			marks[n] = store.BlockCopied
+			if err := e.v.store.Disk.Write(to.File, b, to.Data(i+int64(n))); err != nil {
 				return err
 			}
-			e.v.store.space.added.add(to.block, 0)
+			e.v.store.Space.Added.Add(to.Block, 0)
 		}
 	}
 	// Once a full copy exists, changes are unannounced, so what was read may already be changed.
-	if e.store.has(record(contents, id)) {
+	if e.store.Has(store.Record(store.Contents, id)) {
 		return nil
 	}
-	if err := e.v.store.send(to.File); err != nil {
+	if err := e.v.store.Send(to.File); err != nil {
 		return err
 	}
-	return e.v.store.disk.write(to.File, marks, to.mark(i))
+	return e.v.store.Disk.Write(to.File, marks, to.Mark(i))
 }
 
 // readAnew reads a block from the file server. Dropping the cache of the whole file, as
-// forgetContents does, would make the program reread it after every block.
+// ForgetContents does, would make the program reread it after every block.
 func (v *volume) readAnew(f *os.File, b []byte, at int64) error {
-	if !v.store.remote {
-		return readPadded(f, b, at)
+	if !v.store.Remote {
+		return vfs.ReadPadded(f, b, at)
 	}
 	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETFL, unix.O_DIRECT); err == nil {
-		err = readPadded(f, b, at)
+		err = vfs.ReadPadded(f, b, at)
 		if _, undo := unix.FcntlInt(f.Fd(), unix.F_SETFL, 0); !errors.Is(err, unix.EINVAL) {
 			return errors.Join(err, undo)
 		}
 	}
 	_ = unix.Fadvise(int(f.Fd()), at, int64(len(b)), unix.FADV_DONTNEED)
-	return readPadded(f, b, at)
+	return vfs.ReadPadded(f, b, at)
 }

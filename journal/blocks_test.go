@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 // noise is a text in which no block is like another.
@@ -31,7 +32,7 @@ type updated struct {
 func (r *rig) update(name string) updated {
 	r.Helper()
 	fd, announce, err := r.j.OpenAnnounced(r.at(name), unix.O_RDWR, 0)
-	if err != nil || announce != r.j.volumes[0].store.cloneless.Load() {
+	if err != nil || announce != r.j.volumes[0].store.Cloneless.Load() {
 		r.Fatalf("open %s: %t, %v", name, announce, err)
 	}
 	r.Cleanup(func() { _ = unix.Close(fd) })
@@ -65,7 +66,7 @@ func (u updated) writer() Writer {
 // room returns how much of the disk the files of the journals take.
 func (r *rig) room() int64 {
 	r.j.wg.Wait()
-	return progtest.Room(r.j.volumes[0].store.place.path)
+	return progtest.Room(r.j.volumes[0].store.Place.Path)
 }
 
 // silently goes back, and wants nothing named.
@@ -81,9 +82,9 @@ func (r *rig) silently(e uint64, claim string, want map[string]string) {
 func (r *rig) realBlocks() {
 	r.j.stop()
 	r.j.watching.Wait()
-	r.j.volumes[0].store.cloneless.Store(true) // whatever the file system of the test can
+	r.j.volumes[0].store.Cloneless.Store(true) // whatever the file system of the test can
 	r.j.cfg = Config{Dirs: r.j.cfg.Dirs, Key: r.j.cfg.Key, Largest: 1 << 20}.filled()
-	r.j.env.largest, r.j.env.block = r.j.cfg.Largest, r.j.cfg.Block
+	r.j.env.Largest, r.j.env.Block = r.j.cfg.Largest, r.j.cfg.Block
 }
 
 // TestCostsWhatChanges is a file that stays open over several epochs, and another node that
@@ -97,7 +98,7 @@ func TestCostsWhatChanges(t *testing.T) {
 		var open []updated
 		for _, node := range []*rig{r, other} {
 			node.realBlocks()
-			node.j.volumes[0].store.remote = remote
+			node.j.volumes[0].store.Remote = remote
 			open = append(open, node.update("a"))
 		}
 		var want []map[string]string
@@ -131,7 +132,7 @@ func TestBlocksAstray(t *testing.T) {
 		"replaced": func(r *rig) { r.create("b", "new"); r.rename("b", "a") },
 		"with a name that nobody knows": func(r *rig) { // as NFS clients give, until the file is closed
 			r.ok(os.Link(r.dir+"/a", r.dir+"/../hidden"))
-			r.j.volumes[0].store.remote = true
+			r.j.volumes[0].store.Remote = true
 			r.unlink("a")
 		},
 		"outside": func(r *rig) { r.rename("a", "../a") },
@@ -165,13 +166,13 @@ func TestNamelessAndUnseen(t *testing.T) {
 	r.begin(1, Writer{File: procfs.OwnFD(f.fd), Update: true})
 	want := snapshot(t, r.dir)
 	r.ok(os.Link(r.dir+"/a", r.dir+"/../hidden"))
-	r.j.volumes[0].store.remote = true
+	r.j.volumes[0].store.Remote = true
 	r.unlink("a")
 	r.begin(2, f.writer())
 	_, err := unix.Pwrite(f.fd, []byte("unseen"), 0)
 	r.ok(err)
 	r.ok(os.Remove(r.dir + "/../hidden"))
-	r.j.volumes[0].store.remote = false
+	r.j.volumes[0].store.Remote = false
 	r.silently(1, "a", want)
 }
 
@@ -227,14 +228,14 @@ func TestNoRoomForBlocks(t *testing.T) {
 	f := r.update("a")
 	r.begin(1, f.writer())
 	f.write(0, "kept")
-	r.j.env.disk.before = func(op string) error {
+	r.j.env.Disk.Before = func(op string) error {
 		if op == "write" {
 			return unix.ENOSPC
 		}
 		return nil
 	}
 	f.write(1<<20, "not kept")
-	r.j.env.disk.before = nil
+	r.j.env.Disk.Before = nil
 	f.write(2<<20, "nor this")
 	if got := r.room(); got >= 64<<10 {
 		t.Errorf("the journal takes %d bytes", got)
@@ -257,8 +258,8 @@ func TestBlocksGiveRoomBack(t *testing.T) {
 	f := r.update("a")
 	r.begin(1, f.writer())
 	f.write(0, strings.Repeat("x", 19<<20))
-	r.j.volumes[0].store.space.ease()
-	if got, told := r.room(), r.j.volumes[0].store.report.lost(); got >= 64<<10 || len(told) != 1 || !strings.Contains(told[0], "/work/a could not be kept") {
+	r.j.volumes[0].store.Space.Ease()
+	if got, told := r.room(), r.j.volumes[0].store.Report.Take(); got >= 64<<10 || len(told) != 1 || !strings.Contains(told[0], "/work/a could not be kept") {
 		t.Errorf("the journal takes %d bytes: %q", got, told)
 	}
 }
@@ -269,12 +270,12 @@ func TestKilledOverABlock(t *testing.T) {
 		r := newRig(t)
 		r.create("a", noise(4000))
 		dying := &rig{t, r.dir, journalOf(t, r.dir)}
-		dying.j.volumes[0].store.remote = true
+		dying.j.volumes[0].store.Remote = true
 		f, g := r.update("a"), dying.update("a")
 		r.begin(1, f.writer())
 		want := snapshot(t, r.dir)
 		kill := killAt(at)
-		dying.j.env.disk.before = func(op string) error { err := kill(op); killed = err != nil; return err }
+		dying.j.env.Disk.Before = func(op string) error { err := kill(op); killed = err != nil; return err }
 		_ = dying.j.NoteWrite(g.fd, 240, 40) // its program dies with it
 		f.write(230, noise(100))
 		r.silently(1, "a", want)
@@ -284,12 +285,12 @@ func TestKilledOverABlock(t *testing.T) {
 // A node that has stalled may save a block after another one has let it be overwritten.
 func TestExpiredLeaseOverABlock(t *testing.T) {
 	r := newRig(t)
-	r.j.volumes[0].store.cloneless.Store(true)
+	r.j.volumes[0].store.Cloneless.Store(true)
 	r.create("a", noise(4000))
 	f := r.update("a")
 	r.begin(1, f.writer())
-	locks := filepath.Join(r.j.volumes[0].store.place.path, epochName(1), copying, "*.lock")
-	r.j.env.disk.before = func(string) error {
+	locks := filepath.Join(r.j.volumes[0].store.Place.Path, store.EpochName(1), store.Copying, "*.lock")
+	r.j.env.Disk.Before = func(string) error {
 		all, _ := filepath.Glob(locks)
 		for _, lock := range all {
 			r.ok(os.Remove(lock))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 // TestManyOpenFiles passes the bounds of cached directories and open block stores (64), and of watched writes and
@@ -54,7 +55,7 @@ func wantSilentResume(r *watchedRig, want tree) {
 // again after those have been emptied.
 func TestManyNames(t *testing.T) {
 	tier.Engine(t)
-	for _, count := range tier.Pick([]int{mostWritten - 2, mostWritten, mostCached}, []int{mostWritten}) {
+	for _, count := range tier.Pick([]int{mostWritten - 2, mostWritten, store.MostCached}, []int{mostWritten}) {
 		t.Run(strconv.Itoa(count), func(t *testing.T) {
 			r := newWatchedRig(t)
 			r.create("early", "old")

@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 	"github.com/lampause/lampause/journal/quota"
 )
 
@@ -24,18 +26,18 @@ import (
 func (j *Journal) Refresh(held func() []string) error {
 	defer j.standStill()()
 	for _, v := range j.volumes {
-		if !v.store.remote {
+		if !v.store.Remote {
 			continue
 		}
 		paths, err := v.toRecheck()
 		if err != nil {
-			return fmt.Errorf("journal: %s: %w", v.store.place.path, err)
+			return fmt.Errorf("journal: %s: %w", v.store.Place.Path, err)
 		}
-		paths = append(paths, slices.DeleteFunc(held(), func(p string) bool { return !v.store.covers(p) })...)
+		paths = append(paths, slices.DeleteFunc(held(), func(p string) bool { return !v.store.Covers(p) })...)
 		slices.Sort(paths) // from the top down
 		for _, p := range slices.Compact(paths) {
-			askAgain(unix.AT_FDCWD, p)
-			if _, err := fresh(unix.AT_FDCWD, p); err != nil && !leadsNowhere(err) {
+			vfs.AskAgain(unix.AT_FDCWD, p)
+			if _, err := vfs.StatFresh(unix.AT_FDCWD, p); err != nil && !vfs.LeadsNowhere(err) {
 				return fmt.Errorf("journal: %s: %w", p, err)
 			}
 		}
@@ -45,16 +47,16 @@ func (j *Journal) Refresh(held func() []string) error {
 
 // toRecheck lists the covered directories, and the paths that playbacks have left.
 func (v *volume) toRecheck() (paths []string, err error) {
-	for _, r := range v.store.roots {
-		paths = append(paths, v.store.follow(r.path))
+	for _, r := range v.store.Roots {
+		paths = append(paths, v.store.Follow(r.Path))
 	}
-	paths = append(paths, v.store.followed...)
-	links, err := v.store.links(recheck)
+	paths = append(paths, v.store.Followed...)
+	links, err := v.store.Links(store.RecheckPrefix)
 	if err != nil {
 		return nil, err
 	}
 	for _, link := range links {
-		p, err := readLink(v.store.place.fd, link)
+		p, err := vfs.ReadLink(v.store.Place.FD, link)
 		if err != nil {
 			return nil, err
 		}
@@ -72,7 +74,7 @@ func (j *Journal) CachesNames() bool {
 			return strings.HasPrefix(m.SuperOptions, "rw") && cachesNames(quota.Mount{Kind: m.Type, Options: m.SuperOptions})
 		})
 	}
-	return slices.ContainsFunc(j.volumes, func(v *volume) bool { return cachesNames(mountOf(v.store.mount)) })
+	return slices.ContainsFunc(j.volumes, func(v *volume) bool { return cachesNames(mountOf(v.store.Mount)) })
 }
 
 func cachesNames(m quota.Mount) bool {
@@ -89,13 +91,13 @@ func (j *Journal) Reading(at At) {
 	}
 	defer s.close()
 	j.askAgain(s)
-	if _, err := readLink(s.dir.fd, s.name); err != nil {
+	if _, err := vfs.ReadLink(s.Dir.FD, s.Name); err != nil {
 		return
 	}
 	if fd, err := unix.Openat(at.Dir, at.Name, unix.O_PATH|unix.O_CLOEXEC, 0); err == nil {
 		defer unix.Close(fd)
-		if target, err := pathOf(fd); err == nil {
-			j.askAgain(&spot{dirEntry: dirEntry{dir: folder{fd: unix.AT_FDCWD, mount: s.dir.mount, path: path.Dir(target)}, name: path.Base(target)}})
+		if target, err := vfs.PathOf(fd); err == nil {
+			j.askAgain(&spot{Entry: vfs.Entry{Dir: vfs.Dir{FD: unix.AT_FDCWD, Mount: s.Dir.Mount, Path: path.Dir(target)}, Name: path.Base(target)}})
 		}
 	}
 }
@@ -104,10 +106,10 @@ func (j *Journal) Reading(at At) {
 func (j *Journal) askAgain(s *spot) {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	if name := s.path(); slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.store.remote && v.store.covers(name) }) {
-		if s.dir.fd != unix.AT_FDCWD {
-			name = s.name
+	if name := s.Path(); slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.store.Remote && v.store.Covers(name) }) {
+		if s.Dir.FD != unix.AT_FDCWD {
+			name = s.Name
 		}
-		askAgain(s.dir.fd, name)
+		vfs.AskAgain(s.Dir.FD, name)
 	}
 }

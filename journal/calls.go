@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal/internal/call"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // self is the call.Caller of the methods that make a call in this process.
@@ -41,8 +42,8 @@ func (c *self) Resolve(n call.Name, follow bool) (_ call.Name, err error) {
 		if n.Dir, err = c.open(n.Dir, parent+".", unix.O_DIRECTORY); err != nil {
 			return n, err
 		}
-		target, err := readLink(n.Dir, last)
-		if isProc, _ := pathOf(n.Dir); last == "" || last == "." || last == ".." || follow && strings.HasPrefix(isProc, "/proc/") {
+		target, err := vfs.ReadLink(n.Dir, last)
+		if isProc, _ := vfs.PathOf(n.Dir); last == "" || last == "." || last == ".." || follow && strings.HasPrefix(isProc, "/proc/") {
 			n.Dir, err = c.open(n.Dir, rest, 0)
 			return call.Name{Dir: n.Dir}, err
 		}
@@ -136,12 +137,12 @@ func (j *Journal) open(at At, flags int, mode uint32, announce *bool) (int, erro
 
 // needsBlocks is Volume.NeedsBlocks for the volume of an open file.
 func (j *Journal) needsBlocks(fd int) bool {
-	_, mount, _ := identify(fd, "") // else it has none
+	_, mount, _ := vfs.Identify(fd, "") // else it has none
 	j.mu.RLock()
 	defer j.mu.RUnlock()
 	for _, v := range j.volumes {
-		if v.store.reaches(mount) {
-			return v.store.needsBlocks()
+		if v.store.Reaches(mount) {
+			return v.store.NeedsBlocks()
 		}
 	}
 	return false
@@ -273,7 +274,7 @@ func (j *Journal) Note(at At, c Change) error {
 func (j *Journal) NoteFile(fd int, c Change) error {
 	err := j.note(call.Name{Dir: fd}, c)
 	if c == Contents && errors.Is(err, ErrOutside) {
-		name, _ := pathOf(fd) // without one it is no log
+		name, _ := vfs.PathOf(fd) // without one it is no log
 		noteLog(j, name)
 	}
 	return err

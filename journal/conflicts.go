@@ -37,14 +37,14 @@ func (j *Journal) conflicts(ctx context.Context, to job.Epoch) (all []job.Confli
 		}
 	}
 	for _, v := range j.volumes {
-		if !v.store.has(to) {
+		if !v.store.Has(to) {
 			continue
 		}
 		found, err := j.rollbackOf(v).conflicts(ctx, to)
 		if all = append(all, found...); err != nil {
-			return nil, fmt.Errorf("journal: %s: %w", v.store.place.path, err)
+			return nil, fmt.Errorf("journal: %s: %w", v.store.Place.Path, err)
 		}
-		found, err = j.logsOf(v).outsideConflicts(to)
+		found, err = j.logsOf(v).Conflicts(to)
 		if all = append(all, found...); err != nil {
 			return nil, fmt.Errorf("journal: %w", err)
 		}
@@ -58,7 +58,7 @@ func (j *Journal) conflicts(ctx context.Context, to job.Epoch) (all []job.Confli
 func (j *Journal) refuse(ctx context.Context, to job.Epoch, claim string) error {
 	found, err := j.conflicts(ctx, to)
 	for _, v := range j.volumes {
-		if claims, _ := v.store.links(claimed); slices.Contains(claims, claimed+claim) {
+		if claims, _ := v.store.Links(claimed); slices.Contains(claims, claimed+claim) {
 			return nil
 		}
 	}

@@ -2,6 +2,9 @@ package journal
 
 import (
 	"slices"
+
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // copyBudget is how many bytes a node copies in an epoch of files that the job opens for updating. Many are only read,
@@ -9,13 +12,13 @@ import (
 const copyBudget = 256 << 20
 
 // costOfCopy is what copying a file at its open counts, for call.Caller.Watches.
-func (e *epoch) costOfCopy(f file) int64 {
+func (e *epoch) costOfCopy(f vfs.File) int64 {
 	const small = 64 << 10
-	size := f.stamp().Size
-	if a, err := e.store.attributes(f.id); err == nil {
-		size = a.size
+	size := f.Stamp().Size
+	if a, err := e.store.Attributes(f.ID); err == nil {
+		size = a.Size
 	}
-	if size > small && e.store.copied.Load() > copyBudget {
+	if size > small && e.store.Copied.Load() > copyBudget {
 		return copyBudget
 	}
 	return size
@@ -24,17 +27,17 @@ func (e *epoch) costOfCopy(f file) int64 {
 // keepFormer keeps the contents of an open file in the newest epoch that has a record of it. The
 // file has lost its last name or was moved outside, and a rollback brings it back.
 func (v *volume) keepFormer(s *spot) {
-	all, _ := v.store.epochs() // then there is none to play back either
+	all, _ := v.store.Epochs() // then there is none to play back either
 	for _, n := range slices.Backward(all) {
-		e, err := v.store.open(n)
+		e, err := v.store.Open(n)
 		if err != nil {
 			continue
 		}
-		known := e.has(record(inodes, s.file.id))
+		known := e.Has(store.Record(store.Inodes, s.File.ID))
 		if known {
-			_ = e.keepContents(&s.dirEntry) // a descriptor does not move
+			_ = e.KeepContents(&s.Entry) // a descriptor does not move
 		}
-		if e.close(); known {
+		if e.Close(); known {
 			return
 		}
 	}

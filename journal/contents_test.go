@@ -12,15 +12,15 @@ import (
 // whileCopying calls meanwhile in the middle of the first copy that change makes.
 func (r *rig) whileCopying(change, meanwhile func()) {
 	var copying atomic.Bool
-	r.j.volumes[0].store.cloneless.Store(true)
-	r.j.env.disk.before = func(op string) error {
+	r.j.volumes[0].store.Cloneless.Store(true)
+	r.j.env.Disk.Before = func(op string) error {
 		if op == "create" && copying.CompareAndSwap(false, true) {
 			meanwhile()
 		}
 		return nil
 	}
 	change()
-	if r.j.env.disk.before = nil; !copying.Load() {
+	if r.j.env.Disk.Before = nil; !copying.Load() {
 		r.Error("nothing was copied")
 	}
 }
@@ -33,12 +33,12 @@ func TestOpenedByAllRanks(t *testing.T) {
 	r.create("large", "contents")
 	r.begin(1)
 	want := snapshot(t, r.dir)
-	r.j.env.quick, other.j.env.quick = 0, 0
+	r.j.env.Quick, other.j.env.Quick = 0, 0
 	r.mkdir("first")
 	r.ok(r.j.Chmod(r.at("large"), 0o600, 0))
 	r.j.stop()
 	r.j.watching.Wait()
-	r.j.volumes[0].store.needsBlocks()
+	r.j.volumes[0].store.NeedsBlocks()
 	done := make(chan struct{})
 	r.whileCopying(func() { r.patch("large", "x") }, func() {
 		go func() {
@@ -71,7 +71,7 @@ func TestRemovedAndCut(t *testing.T) {
 	r.unlink("a")
 	r.j.stop()
 	r.j.watching.Wait()
-	r.j.env.quick = 0
+	r.j.env.Quick = 0
 	r.whileCopying(func() { r.ok(r.j.NoteFile(fd, Contents)) }, func() { r.mkdir("other") })
 	r.ok(unix.Ftruncate(fd, 0))
 	r.back(1, "a")

@@ -7,6 +7,8 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/journal/internal/call"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // A rename may take files to where changes are not recorded, or bring them from there: the job's temporary directories
@@ -15,24 +17,24 @@ import (
 
 // leavesToImage reports whether a name of a rename needs no record, as it is in a directory of which the image has all.
 func (p *preparation) leavesToImage(s *spot) bool {
-	return p.in.Op == call.Rename && s.v == nil && aside.Disposable(s.path()) && !aside.IsCache(s.path())
+	return p.in.Op == call.Rename && s.v == nil && aside.Disposable(s.Path()) && !aside.IsCache(s.Path())
 }
 
 // cross precedes a rename or link from one spot to another, of which one may be unrecorded space.
 //
-// Expected errors: errMoved.
+// Expected errors: vfs.ErrMoved.
 func (p *preparation) cross(from, to *spot) error {
-	switch name := from.path(); {
-	case from.file.id == nothing:
-	case from.v != nil && from.v.store.isCache(name):
+	switch name := from.Path(); {
+	case from.File.ID == vfs.Nothing:
+	case from.v != nil && from.v.store.IsCache(name):
 	case to.v == nil && !p.j.trees.worthFollowing(to) && p.in.Op == call.Rename:
 		return saveTree(p.e, from)
 	case from.v == nil && !p.j.trees.worthFollowing(from):
-		if from.old && (aside.Disposable(name) || p.j.outside.scratch != nil && p.j.outside.scratch.Has(name)) {
-			p.e.put(from, record(unlinked, from.file.id), expendable)
+		if from.old && (aside.Disposable(name) || p.j.outside.Scratch != nil && p.j.outside.Scratch.Has(name)) {
+			p.e.put(from, store.Record(store.Unlinked, from.File.ID), store.Expendable)
 		}
-		if err := p.v.store.withRoom(func() error { return p.e.store.claimNames(&from.dirEntry, !from.old) }); err != nil {
-			p.e.store.loseName(&from.dirEntry, err)
+		if err := p.v.store.WithRoom(func() error { return p.e.store.ClaimNames(&from.Entry, !from.old) }); err != nil {
+			p.e.store.LoseName(&from.Entry, err)
 		}
 	}
 	return nil
@@ -41,23 +43,23 @@ func (p *preparation) cross(from, to *spot) error {
 // saveTree saves all that playback needs to recreate a visited file or directory. Regular files are copied: programs
 // such as gzip refuse one that has a second name.
 //
-// Expected errors: errMoved.
+// Expected errors: vfs.ErrMoved.
 func saveTree(e *epoch, s *spot) error {
-	err := eachEntry(&s.dirEntry, func(found dirEntry) error {
-		entry := &spot{dirEntry: found, v: s.v, followed: s.followed}
+	err := vfs.EachEntry(&s.Entry, func(found vfs.Entry) error {
+		entry := &spot{Entry: found, v: s.v, followed: s.followed}
 		if err := e.visit(entry); err != nil {
 			return err
 		}
 		return saveTree(e, entry)
 	})
 	switch {
-	case errors.Is(err, errMoved), vanished(err):
-		return errMoved
+	case errors.Is(err, vfs.ErrMoved), vfs.Vanished(err):
+		return vfs.ErrMoved
 	case err != nil:
-		e.store.lose(s.file.id, s.path(), err)
+		e.store.Lose(s.File.ID, s.Path(), err)
 	case !s.old:
-	case s.file.is(unix.S_IFDIR):
-		e.put(s, record(unlinked, s.file.id), departed)
+	case s.File.Is(unix.S_IFDIR):
+		e.put(s, store.Record(store.Unlinked, s.File.ID), store.Departed)
 	default:
 		return saveDeparting(e, s)
 	}
@@ -66,18 +68,18 @@ func saveTree(e *epoch, s *spot) error {
 
 // saveDeparting is saveTree for a file of the epoch that is no directory.
 func saveDeparting(e *epoch, s *spot) error {
-	if err := e.store.keepContents(&s.dirEntry); err != nil {
+	if err := e.store.KeepContents(&s.Entry); err != nil {
 		return err
 	}
-	f := s.file
-	if f.last() && (e.store.canBeMade(f) || e.store.has(record(contents, f.id))) {
-		e.put(s, record(unlinked, f.id), lastName)
+	f := s.File
+	if f.Last() && (e.store.CanBeMade(f) || e.store.Has(store.Record(store.Contents, f.ID))) {
+		e.put(s, store.Record(store.Unlinked, f.ID), store.LastName)
 		return nil
 	}
-	e.put(s, record(unlinked, f.id), "-")
-	err := e.v.store.withRoom(func() error { return e.linkIn(s) })
-	if err != nil && !errors.Is(err, errMoved) {
-		e.store.loseFile(f.id, s.path(), err)
+	e.put(s, store.Record(store.Unlinked, f.ID), "-")
+	err := e.v.store.WithRoom(func() error { return e.linkIn(s) })
+	if err != nil && !errors.Is(err, vfs.ErrMoved) {
+		e.store.LoseFile(f.ID, s.Path(), err)
 		return nil
 	}
 	return err
@@ -86,8 +88,8 @@ func saveDeparting(e *epoch, s *spot) error {
 // copyInsteadOfLink precedes the removal of one of a file's names. The others may be in unrecorded space. A copy leaves
 // the link count as programs expect it, but is made only within the budget of the epoch.
 func copyInsteadOfLink(e *epoch, s *spot) (saved bool) {
-	if s.file.is(unix.S_IFREG) && e.store.mustCopy(s.file.id) && e.store.copied.Load() < copyBudget {
-		_ = e.store.copyFile(&s.dirEntry, copyBudget-e.store.copied.Load()) // else it is linked
+	if s.File.Is(unix.S_IFREG) && e.store.MustCopy(s.File.ID) && e.store.Copied.Load() < copyBudget {
+		_ = e.store.CopyFile(&s.Entry, copyBudget-e.store.Copied.Load()) // else it is linked
 	}
-	return e.store.has(record(contents, s.file.id))
+	return e.store.Has(store.Record(store.Contents, s.File.ID))
 }

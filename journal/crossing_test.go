@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/scratchdir"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 const privateTemp = "lam-0123abcd"
@@ -93,8 +94,8 @@ func TestInputsMovedToTemporarySpace(t *testing.T) {
 				for _, claim := range []string{"a", "b"} {
 					r.move(r.at("in").Name, temp("in"))
 					r.move(r.at("file").Name, temp("file"))
-					if f, err := look(unix.AT_FDCWD, temp("file")); err != nil || !f.last() {
-						t.Errorf("the program sees %d names: %v", f.st.Nlink, err)
+					if f, err := vfs.Look(unix.AT_FDCWD, temp("file")); err != nil || !f.Last() {
+						t.Errorf("the program sees %d names: %v", f.Stat.Nlink, err)
 					}
 					for _, step := range story {
 						step(r, temp)
@@ -135,8 +136,8 @@ func TestResultsMovedFromTemporarySpace(t *testing.T) {
 
 func TestInputThatCannotBeCopiedIsLinked(t *testing.T) {
 	r, temp := withTemp(t, privateTemp, true)
-	r.j.env.largest = 1
-	r.j.volumes[0].store.cloneless.Store(true)
+	r.j.env.Largest = 1
+	r.j.volumes[0].store.Cloneless.Store(true)
 	r.begin(1)
 	r.move(r.at("file").Name, temp("file"))
 	r.ok(os.RemoveAll(temp("")))
@@ -205,9 +206,9 @@ func TestRandomCrossings(t *testing.T) {
 			}
 			if rng.IntN(3) == 0 {
 				t.Log("killed")
-				r.j.env.disk.before = killAt(1 + rng.IntN(30))
+				r.j.env.Disk.Before = killAt(1 + rng.IntN(30))
 				_, _ = r.j.Back(t.Context(), 1, "killed")
-				r.j.env.disk.before = nil
+				r.j.env.Disk.Before = nil
 			}
 			r.backAgain("a", temp(""), want)
 		})
@@ -219,12 +220,12 @@ func TestOtherNameInTemporarySpace(t *testing.T) {
 		r, temp := withTemp(t, privateTemp, true)
 		r.create("input", noise(2<<20))
 		r.begin(1)
-		r.j.volumes[0].inEpoch(func(e *epoch) { e.store.copied.Store(copied) })
+		r.j.volumes[0].inEpoch(func(e *epoch) { e.store.Copied.Store(copied) })
 		want := snapshot(t, r.dir)
 		r.ok(r.j.Link(r.at("input"), At{Dir: unix.AT_FDCWD, Name: temp("input")}, 0))
 		r.unlink("input")
-		if f, err := look(unix.AT_FDCWD, temp("input")); err != nil || f.last() != (copied == 0) {
-			t.Errorf("the program sees %d names: %v", f.st.Nlink, err)
+		if f, err := vfs.Look(unix.AT_FDCWD, temp("input")); err != nil || f.Last() != (copied == 0) {
+			t.Errorf("the program sees %d names: %v", f.Stat.Nlink, err)
 		}
 		r.ok(os.RemoveAll(temp("")))
 		r.backAgain("a", temp(""), want)

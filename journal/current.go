@@ -8,13 +8,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/journal/internal/gate"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 const remoteTick = 50 * time.Millisecond
 
 // tick is how often pending calls and closed files are looked at.
 func (v *volume) tick() time.Duration {
-	if v.store.remote {
+	if v.store.Remote {
 		return remoteTick
 	}
 	return 10 * time.Millisecond
@@ -22,21 +24,21 @@ func (v *volume) tick() time.Duration {
 
 // openGate follows Furnish.
 func (v *volume) openGate(alone bool, switches *atomic.Uint64) {
-	cfg := gate.Config{Tick: v.tick(), Patience: v.store.patience, Switches: switches, Sync: v.sync, Lost: func() {
-		v.store.report.advise(v.store.place.path + ": a node that seems to be lost was changing files: those that several nodes change at the same moment may not go back")
+	cfg := gate.Config{Tick: v.tick(), Patience: v.store.Patience, Switches: switches, Sync: v.sync, Lost: func() {
+		v.store.Report.Advise(v.store.Place.Path + ": a node that seems to be lost was changing files: those that several nodes change at the same moment may not go back")
 	}}
 	cfg.Expired = func() {
-		v.store.report.tell(v.store.place.path + ": a node stalled while it was changing files, and its lease expired: after a rollback, check the files that several nodes change")
+		v.store.Report.Tell(v.store.Place.Path + ": a node stalled while it was changing files, and its lease expired: after a rollback, check the files that several nodes change")
 	}
-	if v.store.alone = alone && !v.store.remote; !v.store.alone {
-		cfg.Peers = func() gate.Dir { return gate.Dir{FD: v.store.peers.fd} }
+	if v.store.Alone = alone && !v.store.Remote; !v.store.Alone {
+		cfg.Peers = func() gate.Dir { return gate.Dir{FD: v.store.Peers.FD} }
 	}
 	v.gate = gate.New(cfg)
 }
 
 // everywhere is the exclusion of all other calls.
 func (v *volume) everywhere() exclusion {
-	if v.store.alone {
+	if v.store.Alone {
 		return thisNode
 	}
 	return allNodes
@@ -44,7 +46,7 @@ func (v *volume) everywhere() exclusion {
 
 // recordCost is the number of inodes that a frequent record takes.
 func (v *volume) recordCost() int64 {
-	if v.store.alone {
+	if v.store.Alone {
 		return 0
 	}
 	return 1
@@ -54,7 +56,7 @@ func (v *volume) recordCost() int64 {
 func (v *volume) sync() {
 	v.switching.Lock()
 	defer v.switching.Unlock()
-	if v.lock == nil || v.e == nil || !v.store.remote {
+	if v.lock == nil || v.e == nil || !v.store.Remote {
 		return
 	}
 	var st unix.Statx_t
@@ -73,8 +75,8 @@ func (v *volume) sync() {
 
 // announceBarrier makes other nodes distrust their caches at their next sync.
 func (v *volume) announceBarrier() {
-	if v.store.remote {
-		_ = unix.UtimesNanoAt(v.store.place.fd, lock, nil, 0) // else they see the change within a minute
+	if v.store.Remote {
+		_ = unix.UtimesNanoAt(v.store.Place.FD, store.Lock, nil, 0) // else they see the change within a minute
 	}
 }
 
@@ -83,15 +85,15 @@ func (v *volume) announceBarrier() {
 func (v *volume) current() *epoch {
 	v.switching.Lock()
 	defer v.switching.Unlock()
-	if v.lock != nil && isRetired(v.lock, unix.AT_STATX_DONT_SYNC) {
+	if v.lock != nil && store.IsRetired(v.lock, unix.AT_STATX_DONT_SYNC) {
 		v.forgetLocked()
 	}
 	err := v.findNewest()
-	if vanished(err) { // a journal was given up between the list and its opening
+	if vfs.Vanished(err) { // a journal was given up between the list and its opening
 		err = v.findNewest()
 	}
 	if err != nil { // the journals were removed: no reason for a program to fail
-		v.store.report.tell(fmt.Sprintf("%s: files do not go back until the next checkpoint: %v", v.store.place.path, err))
+		v.store.Report.Tell(fmt.Sprintf("%s: files do not go back until the next checkpoint: %v", v.store.Place.Path, err))
 		v.known = true
 	}
 	if v.e != nil {
@@ -113,11 +115,11 @@ func (v *volume) findNewest() error {
 	if v.known {
 		return nil
 	}
-	lock, err := v.store.openFile(lock) // before the epochs are listed
+	lock, err := v.store.OpenFile(store.Lock) // before the epochs are listed
 	if err != nil {
 		return err
 	}
-	all, err := v.store.epochs()
+	all, err := v.store.Epochs()
 	if err == nil && len(all) > 0 {
 		if v.e, err = v.openToRecord(all[len(all)-1]); err == nil {
 			v.lock = lock
@@ -144,7 +146,7 @@ func (v *volume) forgetLocked() {
 	}
 	v.lock.Close()
 	v.e, v.known, v.lock = nil, false, nil
-	v.store.closeEpochs()
+	v.store.CloseEpochs()
 }
 
 // quiesce finishes the pending calls, and logs the files that the job has closed. All processes are frozen.
@@ -159,11 +161,11 @@ func (v *volume) quiesce() {
 
 // standStill waits until no call is being recorded, and blocks new calls until goOn is called.
 func (j *Journal) standStill() (goOn func()) {
-	j.env.stands.Add(1)
+	j.env.Stands.Add(1)
 	j.mu.Lock()
 	j.dirs.clear()
 	return func() {
 		j.mu.Unlock()
-		j.env.stands.Add(-1)
+		j.env.Stands.Add(-1)
 	}
 }

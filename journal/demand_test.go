@@ -144,7 +144,7 @@ func TestDiskFillsDuringPlayback(t *testing.T) {
 		r.mkdir("new")
 		r.create("new/file", "text")
 		steps := 0
-		r.j.env.disk.before = func(op string) error {
+		r.j.env.Disk.Before = func(op string) error {
 			if op == "unlink" || op == "rmdir" {
 				return nil
 			}
@@ -155,7 +155,7 @@ func TestDiskFillsDuringPlayback(t *testing.T) {
 		}
 		notes, err := r.j.Back(t.Context(), 1, "full")
 		r.j.wg.Wait()
-		if r.j.env.disk.before, stopped = nil, err != nil; len(notes) > 0 || stopped && !aside.LacksRoom(err) {
+		if r.j.env.Disk.Before, stopped = nil, err != nil; len(notes) > 0 || stopped && !aside.LacksRoom(err) {
 			t.Fatalf("step %d: %q, %v", at, notes, err)
 		}
 		r.silently(1, "with room", want)
@@ -165,7 +165,7 @@ func TestDiskFillsDuringPlayback(t *testing.T) {
 // A file that a later epoch could not restore is named by every rollback, although that epoch's journal is gone.
 func TestNotesOutliveTheirEpoch(t *testing.T) {
 	r := newRig(t)
-	r.j.env.asideLimit = 1
+	r.j.env.AsideLimit = 1
 	r.create("log", "first")
 	r.begin(1)
 	r.begin(2)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/journal/internal/call"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // dirCache keeps the covered directories of recent calls open, so that finding one takes one system call instead of
@@ -25,13 +26,13 @@ type dirCache struct {
 
 // dirKey has the spelling, which is then known to lead through no link of /proc.
 type dirKey struct {
-	id       fileID
+	id       vfs.ID
 	mount    int
 	spelling string
 }
 
 type cachedDir struct {
-	folder
+	vfs.Dir
 	users     atomic.Int32
 	refreshed atomic.Pointer[time.Time]
 }
@@ -40,17 +41,17 @@ const mostCachedDirs = 64
 
 func (d *cachedDir) release() {
 	if d.users.Add(-1) == 0 {
-		d.close()
+		d.Close()
 	}
 }
 
 // identifyVia is identify for what a link leads to.
-func identifyVia(dir int, link string) (fileID, int) {
+func identifyVia(dir int, link string) (vfs.ID, int) {
 	who, err := filesys.Identify(dir, link, unix.AT_SYMLINK_FOLLOW)
 	if err != nil {
-		return nothing, 0
+		return vfs.Nothing, 0
 	}
-	return idOf(who), who.Mount
+	return vfs.IDOf(who), who.Mount
 }
 
 // find is spotAt for a directory in the cache. Else it returns nil, and the key for add.
@@ -73,16 +74,16 @@ func (c *dirCache) find(n call.Name, switches uint64) (*spot, dirKey) {
 		return nil, key
 	}
 	d.users.Add(1)
-	return &spot{dirEntry: dirEntry{dir: d.folder, name: last}, cached: d}, key
+	return &spot{Entry: vfs.Entry{Dir: d.Dir, Name: last}, cached: d}, key
 }
 
 // add takes the directory of a spot that was found while Journal.switches had some value.
-func (c *dirCache) add(key dirKey, d folder, switches uint64) {
-	if key.id != d.id || key.mount != d.mount {
+func (c *dirCache) add(key dirKey, d vfs.Dir, switches uint64) {
+	if key.id != d.ID || key.mount != d.Mount {
 		return
 	}
 	var err error
-	if d.fd, err = unix.FcntlInt(uintptr(d.fd), unix.F_DUPFD_CLOEXEC, 0); err != nil {
+	if d.FD, err = unix.FcntlInt(uintptr(d.FD), unix.F_DUPFD_CLOEXEC, 0); err != nil {
 		return
 	}
 	c.mu.Lock()
@@ -91,7 +92,7 @@ func (c *dirCache) add(key dirKey, d folder, switches uint64) {
 		c.clearLocked()
 		c.dirs, c.switches = map[dirKey]*cachedDir{}, switches
 	}
-	c.dirs[key] = &cachedDir{folder: d}
+	c.dirs[key] = &cachedDir{Dir: d}
 	c.dirs[key].users.Store(1)
 }
 
@@ -117,7 +118,7 @@ func (c *dirCache) pathOfRoot(fd int) (now string, err error) {
 		c.roots = map[int]string{}
 	}
 	if c.roots[fd] == "" {
-		c.roots[fd], err = pathOf(fd)
+		c.roots[fd], err = vfs.PathOf(fd)
 	}
 	return c.roots[fd], err
 }

@@ -4,6 +4,9 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // watch checks the free room every second, because most writes are not announced.
@@ -15,7 +18,7 @@ func (j *Journal) watch(ctx context.Context) {
 		volumes := j.volumes
 		j.mu.RUnlock()
 		for _, v := range volumes {
-			v.store.space.quota.Find()
+			v.store.Space.Quota.Find()
 		}
 		select {
 		case <-ctx.Done():
@@ -27,9 +30,9 @@ func (j *Journal) watch(ctx context.Context) {
 			continue // the job is frozen
 		}
 		for _, v := range j.volumes {
-			if !j.env.found && v.isInUse() {
-				v.store.space.ease()
-				j.env.tracker.findRemoval(v.store)
+			if !j.env.Found && v.isInUse() {
+				v.store.Space.Ease()
+				j.env.Losses.FindRemoval(v.store)
 			}
 		}
 		j.mu.RUnlock()
@@ -40,7 +43,7 @@ func (j *Journal) watch(ctx context.Context) {
 // files are back, none does, and the journals are needed most.
 func (v *volume) isInUse() bool {
 	if !v.inUse.Load() && v.claim != "" {
-		if all, _ := list(v.store.place.fd, ""); slices.Contains(all, v.claim+played) {
+		if all, _ := vfs.List(v.store.Place.FD, ""); slices.Contains(all, v.claim+store.PlayedSuffix) {
 			v.inUse.Store(true)
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 	"github.com/lampause/lampause/journal/quota"
 )
 
@@ -25,10 +27,10 @@ func TestEaseTakesNothingFromOthers(t *testing.T) {
 	r.begin(1)
 	want := snapshot(t, r.dir)
 	r.unlink("old")
-	q.bytes, r.j.env.patience = 2<<20, 0
+	q.bytes, r.j.env.Patience = 2<<20, 0
 
-	r.ok(os.Truncate(in(other.store.place.fd, playing), 1))
-	v.store.space.ease()
+	r.ok(os.Truncate(vfs.PathIn(other.store.Place.FD, store.Playing), 1))
+	v.store.Space.Ease()
 	if notes := r.back(1, "a"); len(notes) > 0 {
 		t.Errorf("given up: %q", notes)
 	}
@@ -40,11 +42,11 @@ func TestEmptiedOnServer(t *testing.T) {
 	r := newRig(t)
 	r.create("a", "contents")
 	r.begin(1)
-	r.j.env.quick, r.j.volumes[0].store.remote = 0, true
-	was, err := look(unix.AT_FDCWD, r.dir+"/a")
+	r.j.env.Quick, r.j.volumes[0].store.Remote = 0, true
+	was, err := vfs.Look(unix.AT_FDCWD, r.dir+"/a")
 	r.ok(err)
 	r.create("a", "")
-	if is, err := look(unix.AT_FDCWD, r.dir+"/a"); err != nil || is.id != was.id {
+	if is, err := vfs.Look(unix.AT_FDCWD, r.dir+"/a"); err != nil || is.ID != was.ID {
 		t.Errorf("another file has its name: %v", err)
 	}
 }
@@ -60,7 +62,7 @@ func TestGivenUpFileWasReplaced(t *testing.T) {
 	r.begin(2)
 	r.ok(r.j.Chmod(r.at("state"), 0o640, 0))
 	q.bytes = 4 << 20
-	r.j.volumes[0].store.space.ease()
+	r.j.volumes[0].store.Space.Ease()
 	for _, claim := range []string{"a", "b"} {
 		if notes := r.back(1, claim); len(notes) != 2 {
 			t.Errorf("notes: %q", notes)
@@ -111,7 +113,7 @@ func (r *rig) limit(j *Journal, bytes, files int64) *share {
 	j.stop()
 	j.watching.Wait()
 	s := &share{dir: filepath.Dir(r.dir), bytes: bytes, files: files}
-	j.volumes[0].store.space.quota = s
+	j.volumes[0].store.Space.Quota = s
 	return s
 }
 
@@ -195,12 +197,12 @@ func TestAllGivenUp(t *testing.T) {
 	r.begin(2)
 	r.create("a", "3")
 	q.files = q.used().files + 1
-	r.j.volumes[0].store.space.ease()
+	r.j.volumes[0].store.Space.Ease()
 	if left := q.files - q.used().files; left < 20 {
 		t.Errorf("room for %d files", left)
 	}
 	q.files = 0
-	if _, err := late.Begin(t.Context(), 2, 0, nil); !errors.Is(err, errVoid) {
+	if _, err := late.Begin(t.Context(), 2, 0, nil); !errors.Is(err, store.ErrVoid) {
 		t.Errorf("a node that is late with the epoch: %v", err)
 	}
 	r.create("a", "4")
@@ -236,11 +238,11 @@ func TestUnseenQuota(t *testing.T) {
 	r := newRig(t)
 	r.limit(r.j, 0, 0).err = errors.New("nobody tells")
 	v := r.j.volumes[0]
-	v.store.remote = true
+	v.store.Remote = true
 	for _, want := range []int{0, 1, 0} {
-		v.store.space.added.add(60<<20, 1)
-		v.store.space.ease()
-		if told := v.store.report.lost(); len(told) != want || want > 0 && !strings.HasSuffix(told[0], "leave room for that, as nobody tells") {
+		v.store.Space.Added.Add(60<<20, 1)
+		v.store.Space.Ease()
+		if told := v.store.Report.Take(); len(told) != want || want > 0 && !strings.HasSuffix(told[0], "leave room for that, as nobody tells") {
 			t.Errorf("told: %q", told)
 		}
 	}
@@ -264,9 +266,9 @@ func TestInUse(t *testing.T) {
 		r.create("a", "2")
 		r.ok(other.Flush(t.Context()))
 		is(false, "after Flush")
-		r.j.env.disk.before = func(op string) error {
+		r.j.env.Disk.Before = func(op string) error {
 			if op == "truncate" { // the claim is made, and no file is back yet
-				r.j.env.disk.before = nil
+				r.j.env.Disk.Before = nil
 				_, err := other.Back(t.Context(), 1, claim)
 				r.ok(err)
 				is(false, "while another node plays")
@@ -298,10 +300,10 @@ func TestGivenUpUnderTheWayBack(t *testing.T) {
 	begin(1, "")
 	r.unlink("a")
 	begin(2, "/work/a could not be kept")
-	command.env.disk.before = func(op string) error {
+	command.env.Disk.Before = func(op string) error {
 		if op == "create" { // the mark
-			command.env.disk.before, q.files = nil, 1
-			r.j.volumes[0].store.space.ease()
+			command.env.Disk.Before, q.files = nil, 1
+			r.j.volumes[0].store.Space.Ease()
 		}
 		return nil
 	}

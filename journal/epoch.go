@@ -8,38 +8,41 @@ import (
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/access"
 	"github.com/lampause/lampause/journal/internal/gate"
+	"github.com/lampause/lampause/journal/internal/outside"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // epoch is the journal in which this process records changes, with what the process remembers of its records. It is safe
 // for concurrent use.
 type epoch struct {
-	store *diskEpoch
+	store *store.Epoch
 
 	v     *volume
 	users atomic.Int32
 
 	watcher    *access.Watcher
 	heldCaches func() map[string]bool // at this epoch and those before; see listHeldCaches
-	outside    *outsideRecorder
+	outside    *outside.Writer
 
 	mu      sync.Mutex
-	dirs    map[fileID]bool   // that were entered: made after the epoch?
-	missed  map[fileID]int    // how often a directory was not where this node took it to be
+	dirs    map[vfs.ID]bool   // that were entered: made after the epoch?
+	missed  map[vfs.ID]int    // how often a directory was not where this node took it to be
 	visited map[gate.Key]bool // names that other nodes know this one to use
-	parts   map[fileID]*parts // of files whose writes are announced
+	parts   map[vfs.ID]*parts // of files whose writes are announced
 }
 
 // openToRecord opens the journal of an epoch. The caller prepares and closes it.
 func (v *volume) openToRecord(n job.Epoch) (*epoch, error) {
-	stored, err := v.store.open(n)
+	stored, err := v.store.Open(n)
 	if err != nil {
 		return nil, err
 	}
 	e := &epoch{
-		store: stored, v: v, outside: newOutsideRecorder(stored, &v.appenders),
-		dirs: map[fileID]bool{}, missed: map[fileID]int{}, visited: map[gate.Key]bool{}, parts: map[fileID]*parts{},
+		store: stored, v: v, outside: outside.NewWriter(stored, &v.appenders),
+		dirs: map[vfs.ID]bool{}, missed: map[vfs.ID]int{}, visited: map[gate.Key]bool{}, parts: map[vfs.ID]*parts{},
 	}
-	e.heldCaches = sync.OnceValue(func() map[string]bool { return v.store.readPaths(0, heldPrefix) })
+	e.heldCaches = sync.OnceValue(func() map[string]bool { return v.store.ReadPaths(0, heldPrefix) })
 	e.users.Store(1)
 	return e, nil
 }
@@ -55,27 +58,27 @@ func (e *epoch) close() {
 	if e.watcher != nil {
 		e.watcher.Close()
 	}
-	e.outside.close()
-	e.store.close()
+	e.outside.Close()
+	e.store.Close()
 }
 
 // prepare makes the journal ready for the records of this process.
 func (e *epoch) prepare() error {
 	v := e.v
 	e.watcher = v.newWatcher(e)
-	if err := v.store.disk.unlink(e.store.dir.fd, tracked); err != nil && !vanished(err) { // accesses will lack ours
+	if err := v.store.Disk.Unlink(e.store.Dir.FD, store.Tracked); err != nil && !vfs.Vanished(err) { // accesses will lack ours
 		return err
 	}
 	switch {
-	case v.store.found:
+	case v.store.Found:
 		return nil
-	case !v.store.alone || v.store.format == 1:
-		return v.store.withRoom(e.store.table.UseLinks)
+	case !v.store.Alone || v.store.Format == 1:
+		return v.store.WithRoom(e.store.Table.UseLinks)
 	}
-	leftover, _ := e.store.table.UseLog() // else the links do
-	for _, kind := range frequent() {
+	leftover, _ := e.store.Table.UseLog() // else the links do
+	for _, kind := range store.Frequent() {
 		if leftover {
-			if err := errors.Join(v.store.discard(e.store.dir.fd, kind), v.store.disk.mkdir(e.store.dir.fd, kind)); err != nil {
+			if err := errors.Join(v.store.Discard(e.store.Dir.FD, kind), v.store.Disk.Mkdir(e.store.Dir.FD, kind)); err != nil {
 				return err
 			}
 		}

@@ -7,6 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/journal/internal/access"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // WatchCloses makes the journal record how the job leaves each file that it writes, so that a rollback
@@ -22,23 +24,23 @@ func (j *Journal) WatchCloses(writers func() []Writer) {
 // newWatcher returns that of the current epoch. The caller holds v.switching.
 func (v *volume) newWatcher(e *epoch) *access.Watcher {
 	lock, flags := v.lock, unix.O_EXCL
-	if v.store.remote {
+	if v.store.Remote {
 		flags |= unix.O_DSYNC
 	}
 	cfg := access.Config{
-		Tick: v.tick(), Shared: !v.store.alone, Failed: e.store.untrack, Written: v.logWritten, Closed: v.store.neighbours.appendedUpTo,
-		Appends: func(f access.File, path string) { e.store.appending(f, path) },
-		Stale:   func() bool { return isRetired(lock, unix.AT_STATX_FORCE_SYNC) },
+		Tick: v.tick(), Shared: !v.store.Alone, Failed: e.store.Untrack, Written: v.logWritten, Closed: v.store.Neighbours.AppendedUpTo,
+		Appends: func(f access.File, path string) { e.store.Appending(f, path) },
+		Stale:   func() bool { return store.IsRetired(lock, unix.AT_STATX_FORCE_SYNC) },
 		Create: func() (*os.File, error) {
-			return v.store.disk.create(e.store.dir.fd, sessions+"/"+rand.Text(), flags)
+			return v.store.Disk.Create(e.store.Dir.FD, store.Sessions+"/"+rand.Text(), flags)
 		},
 		Look: func(dir int, name string, closed bool) access.File {
 			sync := unix.AT_STATX_DONT_SYNC
 			if closed {
 				sync = 0
 			}
-			f, _ := v.store.at(dir).stat(name, sync) // then it is of no kind
-			return f.found()
+			f, _ := v.store.At(dir).Stat(name, sync) // then it is of no kind
+			return f.Found()
 		},
 	}
 	if v.writers != nil {
@@ -57,7 +59,7 @@ func (v *volume) openFiles() map[string]string {
 		if err != nil {
 			continue // closed meanwhile
 		}
-		if id, mount, err := v.store.at(fd).identify(""); err == nil && v.store.reaches(mount) {
+		if id, mount, err := v.store.At(fd).Identify(""); err == nil && v.store.Reaches(mount) {
 			open[string(id)] = w.File
 		}
 		_ = unix.Close(fd)
@@ -68,27 +70,27 @@ func (v *volume) openFiles() map[string]string {
 // checkOldPart looks for others who rewrite a file of the epoch while nothing but its length is kept. appends says that
 // the job is about to append to it.
 func (e *epoch) checkOldPart(s *spot, appends bool) {
-	id, now := s.file.id, s.file.stamp()
-	a, err := e.store.attributes(id)
+	id, now := s.File.ID, s.File.Stamp()
+	a, err := e.store.Attributes(id)
 	onlyLength := func() bool { // asked after the look, as a change in place comes after its record
-		hold, held, _ := e.store.table.Get(record(holdings, id)) // else it was not open
-		return e.store.mustCopy(id) && !e.store.has(record(blocks, id)) && (!held || parseHolding(hold).appends)
+		hold, held, _ := e.store.Table.Get(store.Record(store.Holdings, id)) // else it was not open
+		return e.store.MustCopy(id) && !e.store.Has(store.Record(store.Blocks, id)) && (!held || store.ParseHolding(hold).Appends)
 	}
-	unsampled := appends && a.size > 0 && (s.first || now == a.stamp())
-	if err != nil || now.Size >= a.size && !unsampled || !onlyLength() {
+	unsampled := appends && a.Size > 0 && (s.first || now == a.Stamp())
+	if err != nil || now.Size >= a.Size && !unsampled || !onlyLength() {
 		return
 	}
-	pinned, err := s.pin()
+	pinned, err := s.Pin()
 	if err != nil {
 		return // the call finds another file
 	}
-	defer pinned.close()
-	if sum := endsOf(in(pinned.fd, ""), a.size); sum != 0 {
+	defer pinned.Close()
+	if sum := store.EndsOf(vfs.PathIn(pinned.FD, ""), a.Size); sum != 0 {
 		if unsampled && onlyLength() {
-			e.watcher.Ends(string(id), a.size, sum)
+			e.watcher.Ends(string(id), a.Size, sum)
 		}
-	} else if f, err := pinned.stat("", unix.AT_STATX_FORCE_SYNC); err == nil && f.id == id && f.stamp().Size < a.size && onlyLength() {
-		e.store.markShared(id, s.path())
+	} else if f, err := pinned.Stat("", unix.AT_STATX_FORCE_SYNC); err == nil && f.ID == id && f.Stamp().Size < a.Size && onlyLength() {
+		e.store.MarkShared(id, s.Path())
 	}
 }
 
@@ -96,6 +98,6 @@ func (e *epoch) checkOldPart(s *spot, appends bool) {
 // name has been noted.
 func (e *epoch) changingPermissions(s *spot) {
 	if s.old {
-		e.store.markChmod(s.file.id)
+		e.store.MarkChmod(s.File.ID)
 	}
 }

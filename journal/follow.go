@@ -14,6 +14,8 @@ import (
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // With Config.Follow, the first change in a directory that is not covered makes the journal cover its tree: all that is
@@ -39,11 +41,11 @@ type followedTree struct {
 
 func (t followedTree) String() string { return fmt.Sprintf("%q %q %q", t.root, t.place, t.boot) }
 
-func (t followedTree) link() string { return followedPrefix + digest(t.root+"\x00"+t.boot) }
+func (t followedTree) link() string { return followedPrefix + vfs.Digest(t.root+"\x00"+t.boot) }
 
 // treesIn lists the trees that a place knows.
 func treesIn(place string) (all []followedTree) {
-	links, _ := list(unix.AT_FDCWD, place) // most places do not exist
+	links, _ := vfs.List(unix.AT_FDCWD, place) // most places do not exist
 	slices.Sort(links)
 	for _, link := range links {
 		if !strings.HasPrefix(link, followedPrefix) {
@@ -101,16 +103,16 @@ func (j *Journal) classify(s *spot) error {
 	if s.cached == nil { // its path may be newer than theirs
 		j.dirs.forgetRoots()
 	}
-	name := s.path()
+	name := s.Path()
 	if _, log := j.movedLogs.Load(name); log || job.Exempt(name, j.cfg.Exempt) && !j.trees.isJournaled(name) {
 		return nil
 	}
 	for _, v := range j.volumes {
 		switch {
-		case v.store.mount != s.dir.mount:
-		case below(name, v.store.place.path) && s.name != "":
+		case v.store.Mount != s.Dir.Mount:
+		case vfs.Below(name, v.store.Place.Path) && s.Name != "":
 			return errInJournal
-		case below(name, v.store.place.path), v.store.inRoots(name):
+		case vfs.Below(name, v.store.Place.Path), v.store.InRoots(name):
 			s.v = v
 			return s.within(v)
 		}
@@ -118,33 +120,33 @@ func (j *Journal) classify(s *spot) error {
 	if !j.cfg.Follow || !j.trees.worthFollowing(s) {
 		return nil
 	}
-	if s.original == nil && s.name != "" {
-		if d, ok := unalias(j, s.dir); ok {
-			*s = spot{dirEntry: dirEntry{dir: d, name: s.name}, slashed: s.slashed, opened: s.opened, original: new(*s)}
+	if s.original == nil && s.Name != "" {
+		if d, ok := unalias(j, s.Dir); ok {
+			*s = spot{Entry: vfs.Entry{Dir: d, Name: s.Name}, slashed: s.slashed, opened: s.opened, original: new(*s)}
 			return j.classify(s)
 		}
 	}
 	for _, v := range j.volumes {
-		if v.store.mount == s.dir.mount && job.Within(name, v.store.followed) {
+		if v.store.Mount == s.Dir.Mount && job.Within(name, v.store.Followed) {
 			s.v, s.followed = v, true
 			return s.within(v)
 		}
 	}
-	s.uncovered = s.name != "" && !j.trees.unfollowed[s.dir.path]
+	s.uncovered = s.Name != "" && !j.trees.unfollowed[s.Dir.Path]
 	return nil
 }
 
 // worthFollowing leaves out caches, the job's own temporary files, which are in its images, the journals of others,
 // and the checkpoints that lampause's commands reach from inside the job.
 func (f *follower) worthFollowing(s *spot) bool {
-	name := s.path()
+	name := s.Path()
 	if f.isJournaled(name) {
 		return true
 	}
-	if aside.Disposable(name) || below(name, mask.Spool) || strings.Contains(name, "/"+PlacePrefix) || strings.Contains(name, "/"+aside.Prefix) {
+	if aside.Disposable(name) || vfs.Below(name, mask.Spool) || strings.Contains(name, "/"+PlacePrefix) || strings.Contains(name, "/"+aside.Prefix) {
 		return false
 	}
-	return f.j.outside.scratch == nil || !f.j.outside.scratch.Temporary(strings.TrimSuffix(name, " (deleted)"))
+	return f.j.outside.Scratch == nil || !f.j.outside.Scratch.Temporary(strings.TrimSuffix(name, " (deleted)"))
 }
 
 func (f *follower) isJournaled(name string) bool {
@@ -161,7 +163,7 @@ func (j *Journal) coverOpen(fd int) (*spot, error) {
 		err = j.classify(s)
 	}
 	if err == nil && s.uncovered {
-		j.trees.followLocked(s.dir.path)
+		j.trees.followLocked(s.Dir.Path)
 		err = j.classify(s)
 	}
 	return s, err
@@ -174,38 +176,38 @@ func (f *follower) follow(dir string) {
 }
 
 func (f *follower) followLocked(dir string) {
-	d, err := openFolder(unix.AT_FDCWD, dir)
-	defer d.close()
+	d, err := vfs.OpenDir(unix.AT_FDCWD, dir)
+	defer d.Close()
 	covered := func() bool {
 		f.attach()
 		if other, ok := unalias(f.j, d); ok {
-			other.close()
+			other.Close()
 			return true
 		}
-		return slices.ContainsFunc(f.j.volumes, func(v *volume) bool { return v.store.mount == d.mount && job.Within(dir, v.store.followed) })
+		return slices.ContainsFunc(f.j.volumes, func(v *volume) bool { return v.store.Mount == d.Mount && job.Within(dir, v.store.Followed) })
 	}
-	if err == nil && len(f.j.volumes) > 0 && tellsApart(d) == nil && (covered() || f.add(d) == nil && covered()) {
+	if err == nil && len(f.j.volumes) > 0 && vfs.TellsApart(d) == nil && (covered() || f.add(d) == nil && covered()) {
 		return
 	}
-	if f.unfollowed == nil || len(f.unfollowed) >= mostCached {
+	if f.unfollowed == nil || len(f.unfollowed) >= store.MostCached {
 		f.unfollowed = map[string]bool{}
 	}
 	f.unfollowed[dir] = true
 }
 
 // add finds or makes a journal for the tree of a directory, and tells all nodes. The first node decides.
-func (f *follower) add(d folder) error {
+func (f *follower) add(d vfs.Dir) error {
 	t := followedTree{root: rootOf(d)}
-	if !isRemote(d) {
-		t.boot = bootID()
+	if !vfs.IsRemote(d) {
+		t.boot = vfs.BootID()
 	}
-	if i := slices.IndexFunc(f.j.volumes, func(v *volume) bool { return v.store.takesFilesOf(d) }); i >= 0 {
-		t.place = f.j.volumes[i].store.place.path
+	if i := slices.IndexFunc(f.j.volumes, func(v *volume) bool { return v.store.TakesFilesOf(d) }); i >= 0 {
+		t.place = f.j.volumes[i].store.Place.Path
 	} else if err := f.addPlace(&t, d); err != nil {
 		return err
 	}
-	for _, place := range []string{t.place, f.j.volumes[0].store.place.path} { // in this order, as the second one announces it
-		if err := f.j.env.disk.symlink(t.String(), unix.AT_FDCWD, path.Join(place, t.link())); err != nil && !errors.Is(err, unix.EEXIST) {
+	for _, place := range []string{t.place, f.j.volumes[0].store.Place.Path} { // in this order, as the second one announces it
+		if err := f.j.env.Disk.Symlink(t.String(), unix.AT_FDCWD, path.Join(place, t.link())); err != nil && !errors.Is(err, unix.EEXIST) {
 			return err
 		}
 	}
@@ -213,24 +215,24 @@ func (f *follower) add(d folder) error {
 }
 
 // addPlace makes a journal in the root of a tree, with all epochs of the first one: the job has changed nothing there since.
-func (f *follower) addPlace(t *followedTree, d folder) error {
-	if root, err := openFolder(unix.AT_FDCWD, t.root); err != nil || !movable(d, root) {
-		t.root = d.path
+func (f *follower) addPlace(t *followedTree, d vfs.Dir) error {
+	if root, err := vfs.OpenDir(unix.AT_FDCWD, t.root); err != nil || !store.Movable(d, root) {
+		t.root = d.Path
 	} else {
-		root.close()
+		root.Close()
 	}
-	t.place = path.Join(t.root, PlacePrefix+f.j.cfg.Key+"-"+digest(t.root)[:8]) // a copy that the job stages out must not pass for another journal
-	if err := f.j.env.disk.mkdir(unix.AT_FDCWD, t.place); err != nil {
+	t.place = path.Join(t.root, PlacePrefix+f.j.cfg.Key+"-"+vfs.Digest(t.root)[:8]) // a copy that the job stages out must not pass for another journal
+	if err := f.j.env.Disk.Mkdir(unix.AT_FDCWD, t.place); err != nil {
 		return err
 	}
 	v, err := f.attachPlace(t.place)
 	if err != nil {
 		return err
 	}
-	wanted, err := f.j.volumes[0].store.epochs()
+	wanted, err := f.j.volumes[0].store.Epochs()
 	for _, n := range wanted {
-		if err == nil && !v.store.has(n) {
-			if err = v.store.make(n); v.store.has(n) { // another node may be quicker
+		if err == nil && !v.store.Has(n) {
+			if err = v.store.MakeEpoch(n); v.store.Has(n) { // another node may be quicker
 				err = nil
 			}
 		}
@@ -241,17 +243,17 @@ func (f *follower) addPlace(t *followedTree, d folder) error {
 
 // attachPlace returns the volume of a place that exists.
 func (f *follower) attachPlace(name string) (*volume, error) {
-	place, err := openFolder(unix.AT_FDCWD, name)
+	place, err := vfs.OpenDir(unix.AT_FDCWD, name)
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(f.j.volumes, func(v *volume) bool { return v.store.place.path == place.path }); i >= 0 {
-		place.close()
+	if i := slices.IndexFunc(f.j.volumes, func(v *volume) bool { return v.store.Place.Path == place.Path }); i >= 0 {
+		place.Close()
 		return f.j.volumes[i], nil
 	}
-	v := f.j.newVolume(place.mount)
-	v.store.place = place
-	if err = v.store.furnish(); err == nil {
+	v := f.j.newVolume(place.Mount)
+	v.store.Place = place
+	if err = v.store.Furnish(); err == nil {
 		err = v.activate(f.j.cfg.Alone, &f.j.switches)
 	}
 	if err != nil {
@@ -266,14 +268,14 @@ func (f *follower) attachPlace(name string) (*volume, error) {
 // should be here, and is not. The caller has j.mu for writing.
 func (f *follower) attach() (lost []followedTree) {
 	for i := 0; i < len(f.j.volumes); i++ {
-		for _, t := range treesIn(f.j.volumes[i].store.place.path) {
+		for _, t := range treesIn(f.j.volumes[i].store.Place.Path) {
 			v, err := f.attachPlace(t.place)
-			if err != nil && (t.boot == "" || t.boot == bootID()) {
+			if err != nil && (t.boot == "" || t.boot == vfs.BootID()) {
 				lost = append(lost, t)
 			}
-			if err == nil && !slices.Contains(v.store.followed, t.root) {
-				v.store.followed = append(v.store.followed, t.root)
-				_ = v.store.publishRoot(t.root, digest(t.root)) // else other jobs do not notice this one
+			if err == nil && !slices.Contains(v.store.Followed, t.root) {
+				v.store.Followed = append(v.store.Followed, t.root)
+				_ = v.store.PublishRoot(t.root, vfs.Digest(t.root)) // else other jobs do not notice this one
 			}
 		}
 	}
@@ -282,17 +284,17 @@ func (f *follower) attach() (lost []followedTree) {
 }
 
 // rootOf returns the root of a directory's tree. It stays in one quota tree, as far as statfs(2) shows those.
-func rootOf(d folder) string {
+func rootOf(d vfs.Dir) string {
 	extent := func(dir string) (e [3]uint64) {
 		var fs unix.Statfs_t
 		var st unix.Stat_t
-		_, mount, err := identify(unix.AT_FDCWD, dir)
+		_, mount, err := vfs.Identify(unix.AT_FDCWD, dir)
 		if errors.Join(err, unix.Statfs(dir, &fs), unix.Stat(dir, &st)) == nil {
 			e = [3]uint64{uint64(mount), st.Dev, fs.Blocks}
 		}
 		return e
 	}
-	root := d.path
+	root := d.Path
 	for own := extent(root); root != "/" && writable(path.Dir(root)) && extent(path.Dir(root)) == own; {
 		root = path.Dir(root)
 	}

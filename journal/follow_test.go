@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // following returns a job, as seen from its own directory and from another one.
@@ -98,7 +99,7 @@ func TestLostJournalOfAnotherMountIsNamed(t *testing.T) {
 	own, there := following(t, mountTmpfs(t, "size=8m"))
 	own.begin(1)
 	there.create("a", "new")
-	place := own.j.volumes[1].store.place.path
+	place := own.j.volumes[1].store.Place.Path
 	own.ok(own.j.Close())
 	own.ok(os.RemoveAll(place))
 	if got, err := Conflicts(own.j.cfg, 1); err != nil || len(got) != 1 || got[0].Path != place {
@@ -110,10 +111,10 @@ func TestLostJournalOfAnotherMountIsNamed(t *testing.T) {
 }
 
 // movingHandles imitates BeeGFS, whose handles contain the parent directory.
-func movingHandles(dir int, name string) (fileID, int, error) {
-	id, mount, err := identify(dir, name)
-	if at, _ := pathOf(dir); id != nothing {
-		id += fileID(digest(filepath.Dir(filepath.Join(at, name))))
+func movingHandles(dir int, name string) (vfs.ID, int, error) {
+	id, mount, err := vfs.Identify(dir, name)
+	if at, _ := vfs.PathOf(dir); id != vfs.Nothing {
+		id += vfs.ID(vfs.Digest(filepath.Dir(filepath.Join(at, name))))
 	}
 	return id, mount, err
 }
@@ -125,11 +126,11 @@ func TestHandlesThatChangeAtARename(t *testing.T) {
 		r.ok(os.Mkdir(r.dir, 0o755))
 		var err error
 		j := newJournal(Config{Dirs: []string{r.dir}, Key: "test", Block: 16}, false)
-		j.env.handles = movingHandles
+		j.env.Handles = movingHandles
 		r.j, err = open(j)
 		r.ok(err)
 		t.Cleanup(func() { r.ok(r.j.Close()) })
-		if ids, err := readLink(r.j.volumes[0].store.place.fd, "ids"); ids != "inode" {
+		if ids, err := vfs.ReadLink(r.j.volumes[0].store.Place.FD, "ids"); ids != "inode" {
 			t.Fatalf("the probe chose %q, %v", ids, err)
 		}
 		return r
@@ -140,7 +141,7 @@ func TestHandlesThatChangeAtARename(t *testing.T) {
 func TestThousandsOfOpenFiles(t *testing.T) {
 	const n = 2000
 	r := newRig(t)
-	r.j.volumes[0].store.remote = true
+	r.j.volumes[0].store.Remote = true
 	var logs []*os.File
 	var writers []Writer
 	for i := range n {
@@ -183,7 +184,7 @@ func TestDirectoryWithTwoPaths(t *testing.T) {
 		own.ok(os.Mkdir(paths[0], 0o755))
 		own.ok(unix.Mount(paths[0], paths[1], "", unix.MS_BIND, ""))
 		unmountLater(t, paths[1])
-		own.j.volumes[0].store.cloneless.Store(true) // as tmpfs is
+		own.j.volumes[0].store.Cloneless.Store(true) // as tmpfs is
 		a.create("log", "old")
 		a.create("table", noise(4000))
 		own.begin(1)
@@ -196,7 +197,7 @@ func TestDirectoryWithTwoPaths(t *testing.T) {
 		notes := own.back(1, "a")
 		log, _ := os.ReadFile(a.at("log").Name)
 		table, _ := os.ReadFile(a.at("table").Name)
-		if _, err := os.Stat(a.at("done").Name); !absent(err) || len(notes) > 0 || string(log) != "old" || string(table) != noise(4000) {
+		if _, err := os.Stat(a.at("done").Name); !vfs.Absent(err) || len(notes) > 0 || string(log) != "old" || string(table) != noise(4000) {
 			t.Errorf("first by %s: log %q, notes %q, directory: %v", a.dir, log, notes, err)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 // TestNoHarm lets a job and an outsider change the same few files at random, around checkpoints, losses and
@@ -170,7 +171,7 @@ func (w *harmWorld) wantRolledBack() {
 // outsiderTokens returns those that a user can find.
 func (w *harmWorld) outsiderTokens() []string {
 	all := slices.AppendSeq(w.setAside(), maps.Values(w.files()))
-	stranded, err := filepath.Glob(filepath.Join(w.cfg.places()[0], left, "*"))
+	stranded, err := filepath.Glob(filepath.Join(w.cfg.places()[0], store.Left, "*"))
 	w.ok(err)
 	for _, name := range stranded {
 		text, err := os.ReadFile(name)

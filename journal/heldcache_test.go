@@ -24,7 +24,7 @@ func TestTemporaryFileOfACacheComesBack(t *testing.T) {
 				if inHome {
 					cache.dir = own.at(".cache").Name
 					own.j.cfg.Exempt = []string{cache.dir}
-					own.j.env.exempt = own.j.cfg.Exempt
+					own.j.env.Exempt = own.j.cfg.Exempt
 				}
 				part := cache.at("tmp/part").Name
 				own.ok(errors.Join(os.MkdirAll(filepath.Dir(part), 0o755), os.WriteFile(cache.at("evicted").Name, []byte("old"), 0o644)))

@@ -7,19 +7,21 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/unmapped"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // putInstead keeps a file that is about to be emptied, and replaces it with an empty file that programs cannot
 // tell from it, because copying a large file would take long. If that is not possible it changes nothing and
 // returns false. Whether a program on another node has the file open cannot be known.
 func (e *epoch) putInstead(s *spot) bool {
-	f := s.file
+	f := s.File
 	const special = unix.STATX_ATTR_COMPRESSED | unix.STATX_ATTR_IMMUTABLE | unix.STATX_ATTR_APPEND |
 		unix.STATX_ATTR_NODUMP | unix.STATX_ATTR_ENCRYPTED | unix.STATX_ATTR_VERITY
-	if e.v.store.remote || !f.last() || f.st.Attributes&special != 0 {
+	if e.v.store.Remote || !f.Last() || f.Stat.Attributes&special != 0 {
 		return false
 	}
-	old, err := os.Open(in(s.dir.fd, s.name))
+	old, err := os.Open(vfs.PathIn(s.Dir.FD, s.Name))
 	if err != nil {
 		return false
 	}
@@ -30,42 +32,42 @@ func (e *epoch) putInstead(s *spot) bool {
 	}
 	defer func() { _, _ = unix.FcntlInt(old.Fd(), unix.F_SETLEASE, unix.F_UNLCK) }()
 	e.commit(s)
-	d, tmp := e.v.store.disk, record(copying, f.id+".new")
-	if e.makeLike(tmp, s, f) != nil || d.link(s.dir.fd, s.name, e.store.dir.fd, record(files, f.id)) != nil {
-		_ = d.unlink(e.store.dir.fd, tmp)
+	d, tmp := e.v.store.Disk, store.Record(store.Copying, f.ID+".new")
+	if e.makeLike(tmp, s, f) != nil || d.Link(s.Dir.FD, s.Name, e.store.Dir.FD, store.Record(store.Files, f.ID)) != nil {
+		_ = d.Unlink(e.store.Dir.FD, tmp)
 		return false
 	}
 	var dir unix.Stat_t
-	if unix.Fstatat(s.dir.fd, "", &dir, unix.AT_EMPTY_PATH) != nil || d.rename(e.store.dir.fd, tmp, s.dir.fd, s.name, 0) != nil {
-		_ = d.unlink(e.store.dir.fd, tmp)
-		_ = d.unlink(e.store.dir.fd, record(files, f.id))
+	if unix.Fstatat(s.Dir.FD, "", &dir, unix.AT_EMPTY_PATH) != nil || d.Rename(e.store.Dir.FD, tmp, s.Dir.FD, s.Name, 0) != nil {
+		_ = d.Unlink(e.store.Dir.FD, tmp)
+		_ = d.Unlink(e.store.Dir.FD, store.Record(store.Files, f.ID))
 		return false
 	}
-	e.v.store.space.added.add(f.takes(), 1)
+	e.v.store.Space.Added.Add(f.Takes(), 1)
 	// Truncation leaves the directory's mtime alone. Only the owner can set it back.
-	_ = unix.UtimesNanoAt(unix.AT_FDCWD, procfs.OwnFD(s.dir.fd), []unix.Timespec{{Nsec: unix.UTIME_OMIT}, dir.Mtim}, 0)
+	_ = unix.UtimesNanoAt(unix.AT_FDCWD, procfs.OwnFD(s.Dir.FD), []unix.Timespec{{Nsec: unix.UTIME_OMIT}, dir.Mtim}, 0)
 	return true
 }
 
 // makeLike makes an empty file with the owner, mode and extended attributes of another.
-func (e *epoch) makeLike(name string, s *spot, f file) error {
-	d := e.v.store.disk
-	_ = d.unlink(e.store.dir.fd, name)
-	file, err := d.create(e.store.dir.fd, name, unix.O_EXCL)
+func (e *epoch) makeLike(name string, s *spot, f vfs.File) error {
+	d := e.v.store.Disk
+	_ = d.Unlink(e.store.Dir.FD, name)
+	file, err := d.Create(e.store.Dir.FD, name, unix.O_EXCL)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = file.Close() }()
-	uid, gid := unmapped.Owner(in(s.dir.fd, s.name), f.st.Uid, f.st.Gid)
+	uid, gid := unmapped.Owner(vfs.PathIn(s.Dir.FD, s.Name), f.Stat.Uid, f.Stat.Gid)
 	if err := unmapped.Chown(procfs.OwnFD(int(file.Fd())), int(uid), int(gid)); err != nil {
 		return err
 	}
-	x, err := readXattrs(in(s.dir.fd, s.name))
+	x, err := vfs.ReadXattrs(vfs.PathIn(s.Dir.FD, s.Name))
 	if err != nil {
 		return err
 	}
-	if err := setXattrs(procfs.OwnFD(int(file.Fd())), x); err != nil {
+	if err := vfs.SetXattrs(procfs.OwnFD(int(file.Fd())), x); err != nil {
 		return err
 	}
-	return unix.Fchmod(int(file.Fd()), uint32(f.st.Mode)&0o7777)
+	return unix.Fchmod(int(file.Fd()), uint32(f.Stat.Mode)&0o7777)
 }

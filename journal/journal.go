@@ -12,6 +12,8 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/outside"
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 // ErrOutside means that a call concerns no file that is rolled back with the job: nothing was done
@@ -61,17 +63,17 @@ type Journal struct {
 	writes    lazyWriteLog
 	movedLogs sync.Map // the paths that this node has renamed a Log to
 
-	outside outsideTracker
+	outside outside.Tracker
 
 	cfg     Config
-	env     environment
+	env     store.Env
 	volumes []*volume
-	stores  diskVolumes // of volumes, in the same order
+	stores  store.Volumes // of volumes, in the same order
 	dirs    dirCache
 	last    *answer // result of the last Back
 
-	onConflict job.OnConflict // of the last RollBack
-	outcome    outsideOutcome // likewise
+	onConflict job.OnConflict  // of the last RollBack
+	outcome    outside.Outcome // likewise
 
 	trees    follower
 	switches atomic.Uint64 // as in gate.Config
@@ -117,9 +119,9 @@ func Open(cfg Config) (*Journal, error) { return open(newJournal(cfg, false)) }
 func newJournal(cfg Config, found bool) *Journal {
 	cfg = cfg.filled()
 	j := &Journal{cfg: cfg, stop: func() {}}
-	j.env = environment{
-		key: cfg.Key, configDirs: cfg.Dirs, exempt: cfg.Exempt, largest: cfg.Largest, block: cfg.Block, asideLimit: cfg.AsideLimit,
-		found: found, pathOfRoot: j.dirs.pathOfRoot,
+	j.env = store.Env{
+		Key: cfg.Key, ConfigDirs: cfg.Dirs, Exempt: cfg.Exempt, Largest: cfg.Largest, Block: cfg.Block, AsideLimit: cfg.AsideLimit,
+		Found: found, PathOfRoot: j.dirs.pathOfRoot,
 	}
 	j.trees.j = j
 	return j
@@ -129,7 +131,7 @@ func open(j *Journal) (*Journal, error) {
 	if err := CheckVersion(j.cfg); err != nil {
 		return nil, err
 	}
-	j.env.quick, j.env.patience = 1<<20, 5*time.Second
+	j.env.Quick, j.env.Patience = 1<<20, 5*time.Second
 	if err := j.cover(); err != nil {
 		_ = j.Close()
 		return nil, err
@@ -156,27 +158,27 @@ func (j *Journal) Begin(ctx context.Context, epoch, oldest job.Epoch, writers []
 		v.quiesce()
 	}
 	for _, v := range j.volumes {
-		v.store.oldest = oldest
+		v.store.Oldest = oldest
 		v.inUse.Store(true)
 		v.late.begun(writers)
-		if j.env.found {
-			notes = append(notes, v.store.space.lostByOthers()...)
+		if j.env.Found {
+			notes = append(notes, v.store.Space.LostByOthers()...)
 		}
 		v.suspect(epoch, func() []Writer { return writers })
 		if err := v.begin(ctx, epoch, j.stores); err != nil {
-			return notes, fmt.Errorf("journal: begin epoch %d in %s: %w", epoch, v.store.place.path, err)
+			return notes, fmt.Errorf("journal: begin epoch %d in %s: %w", epoch, v.store.Place.Path, err)
 		}
-		notes = append(notes, v.store.report.lost()...)
+		notes = append(notes, v.store.Report.Take()...)
 		notes = append(notes, v.shared...)
 		v.shared = nil
 	}
-	defer j.env.tracker.trackEpoch(epoch, slices.Clone(j.stores))()
+	defer j.env.Losses.TrackEpoch(epoch, slices.Clone(j.stores))()
 	more, err := j.keepWriters(ctx, writers)
 	listImaged(j, epoch, writers)
 	listHeldCaches(j, epoch, writers)
 	for _, v := range j.volumes {
-		if v.gate.Drain(); j.env.found {
-			err = errors.Join(err, v.store.retire())
+		if v.gate.Drain(); j.env.Found {
+			err = errors.Join(err, v.store.Retire())
 		}
 	}
 	notes = slices.DeleteFunc(notes, func(n string) bool { return slices.Contains(more, n) }) // as at the epoch before
@@ -189,17 +191,17 @@ func (j *Journal) Begin(ctx context.Context, epoch, oldest job.Epoch, writers []
 func (j *Journal) Drop(before job.Epoch) error {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	j.env.tracker.trackCommit() // epochs are dropped after a commit
+	j.env.Losses.TrackCommit() // epochs are dropped after a commit
 	var errs []error
 	for _, v := range j.volumes {
-		v.store.neighbours.markAppends()
+		v.store.Neighbours.MarkAppends()
 		from := before
 		if j.volumes[0].keepsStart() {
 			from = 0
 		}
-		if from < v.store.oldest && v.store.space.nearlyFull() {
-			from = v.store.oldest
-			j.env.tracker.recordLoss(from-1, describeRemoval(v.store.place.path))
+		if from < v.store.Oldest && v.store.Space.NearlyFull() {
+			from = v.store.Oldest
+			j.env.Losses.RecordLoss(from-1, store.DescribeRemoval(v.store.Place.Path))
 		}
 		errs = append(errs, v.drop(func(e job.Epoch) bool { return e < from }), dropLogs(v, from))
 	}
@@ -252,7 +254,7 @@ type answer struct {
 
 func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes []job.Note, err error) {
 	lost, wiped := lostTrees(j, to)
-	if !slices.ContainsFunc(j.volumes, func(v *volume) bool { return len(v.store.roots) > 0 && v.store.has(to) }) {
+	if !slices.ContainsFunc(j.volumes, func(v *volume) bool { return len(v.store.Roots) > 0 && v.store.Has(to) }) {
 		for _, v := range j.volumes {
 			_ = v.late.joined(to) // else a playback of others may be mistaken for an overrun
 			v.late.did.claims = append(v.late.did.claims, claimed+claim)
@@ -268,32 +270,32 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 			return nil, err
 		}
 	}
-	j.outcome = outsideOutcome{settled: map[string]bool{}}
+	j.outcome = outside.Outcome{Settled: map[string]bool{}}
 	if notes, err = backLogs(j, to, claim); err != nil {
 		return notes, fmt.Errorf("journal: output files: %w", j.rollbackOf(j.volumes[0]).explainFull(ctx, to, err))
 	}
 	for _, t := range wiped {
-		_ = j.env.disk.unlink(j.volumes[0].store.place.fd, t.link()) // another node may be quicker
+		_ = j.env.Disk.Unlink(j.volumes[0].store.Place.FD, t.link()) // another node may be quicker
 	}
 	for _, t := range lost {
 		notes = append(notes, job.Notef(job.NoteFile, "what the job has changed below %s is not rolled back, as its journal %s is gone", t.root, t.place))
 	}
-	more, err := j.logsOf(j.volumes[0]).backOutside(ctx, to, &j.outcome) // first: a playback would look like a change by somebody else
+	more, err := j.logsOf(j.volumes[0]).RollBack(ctx, to, &j.outcome) // first: a playback would look like a change by somebody else
 	if notes = append(notes, more...); err != nil {
-		return notes, fmt.Errorf("journal: files outside of %s: %w", j.volumes[0].store.dirs()[0], j.rollbackOf(j.volumes[0]).explainFull(ctx, to, err))
+		return notes, fmt.Errorf("journal: files outside of %s: %w", j.volumes[0].store.Dirs()[0], j.rollbackOf(j.volumes[0]).explainFull(ctx, to, err))
 	}
 	for _, v := range j.volumes {
 		more, err := v.back(ctx, j.rollbackOf(v), to, claim)
-		for _, n := range append(more, v.store.report.lostNotes()...) {
+		for _, n := range append(more, v.store.Report.TakeNotes()...) {
 			if !slices.Contains(notes, n) {
 				notes = append(notes, n)
 			}
 		}
 		if err != nil {
-			return notes, fmt.Errorf("journal: back to epoch %d in %s: %w", to, v.store.place.path, j.rollbackOf(v).explainFull(ctx, to, err))
+			return notes, fmt.Errorf("journal: back to epoch %d in %s: %w", to, v.store.Place.Path, j.rollbackOf(v).explainFull(ctx, to, err))
 		}
 	}
-	j.env.tracker.trackRollback(to, j.stores)
+	j.env.Losses.TrackRollback(to, j.stores)
 	j.sweep()
 	return notes, nil
 }
@@ -308,14 +310,14 @@ var ErrUnknownEpoch = errUnknownEpoch
 func (j *Journal) End() error {
 	defer j.standStill()()
 	j.wg.Wait()
-	j.env.tracker.trackRollback(0, nil) // this removal is no loss
+	j.env.Losses.TrackRollback(0, nil) // this removal is no loss
 	var errs []error
 	j.trees.attach()
 	for _, v := range slices.Backward(j.volumes) { // the first one leads to the others
 		v.quiesce()
-		v.store.neighbours.markAppends()
+		v.store.Neighbours.MarkAppends()
 		v.forget()
-		if len(v.store.roots) > 0 || !j.volumes[0].keepsStart() {
+		if len(v.store.Roots) > 0 || !j.volumes[0].keepsStart() {
 			errs = append(errs, v.remove(j.rollbackOf(v)))
 		}
 	}

@@ -9,6 +9,9 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // newGuest is a rig in a directory of somebody else, in which we may write, as root may not
@@ -107,9 +110,9 @@ func TestNoRecordOfAttributes(t *testing.T) {
 	r.create("b", "b")
 	r.unlink("b")
 	r.ok(r.j.Note(r.at("a"), Attributes))
-	f, err := look(unix.AT_FDCWD, filepath.Join(r.dir, "a"))
+	f, err := vfs.Look(unix.AT_FDCWD, filepath.Join(r.dir, "a"))
 	r.ok(err)
-	r.ok(os.Remove(filepath.Join(r.j.volumes[0].store.place.path, epochName(1), record(inodes, f.id))))
+	r.ok(os.Remove(filepath.Join(r.j.volumes[0].store.Place.Path, store.EpochName(1), store.Record(store.Inodes, f.ID))))
 	r.back(1, "a")
 	same(t, want, snapshot(t, r.dir))
 }

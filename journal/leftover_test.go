@@ -63,7 +63,7 @@ func TestMkdirIsRepeatedAfterALaterEpoch(t *testing.T) {
 // The job has moved a result from the disk of a node that is lost, and it is too large to be set aside.
 func TestOnlyCopyOutsideStays(t *testing.T) {
 	r, local, out := newRig(t), t.TempDir(), t.TempDir()+"/out"
-	r.j.env.asideLimit = 1
+	r.j.env.AsideLimit = 1
 	r.ok(os.WriteFile(local+"/result", []byte("only"), 0o600))
 	r.begin(1)
 	r.ok(r.j.MkdirOutside(At{Dir: unix.AT_FDCWD, Name: out}, out, 0o700))
@@ -80,7 +80,7 @@ func TestOnlyCopyOutsideStays(t *testing.T) {
 // The user has edited a result in a new directory that the job had moved out before it crashed.
 func TestEditInAMovedDirectoryIsSetAside(t *testing.T) {
 	r, out := newRig(t), t.TempDir()+"/out"
-	r.j.env.asideLimit = 1
+	r.j.env.AsideLimit = 1
 	r.begin(1)
 	r.mkdir("new")
 	r.create("new/paper", "job")

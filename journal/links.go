@@ -6,6 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // CountLinks returns how many hard links the journals of a job hold to an open file, such as /proc/123/fd/5. It
@@ -26,13 +28,13 @@ func CountLinks(c Config, open string) (n uint64) {
 			continue
 		}
 		counted[st.Ino] = true
-		file := folder{fd: fd, ids: readIdentifier(unix.AT_FDCWD, place)}
-		id, _, _ := file.identify("")                                    // else no link has that name
+		file := vfs.Dir{FD: fd, IDs: store.ReadIdentifier(unix.AT_FDCWD, place)}
+		id, _, _ := file.Identify("")                                    // else no link has that name
 		for _, dir := range []string{path.Join(place, "trash"), place} { // epochs move the other way
-			names, _ := list(unix.AT_FDCWD, dir)
+			names, _ := vfs.List(unix.AT_FDCWD, dir)
 			for _, name := range names {
-				if _, isEpoch := epochNamed(name); (isEpoch || dir != place) &&
-					unix.Lstat(path.Join(dir, name, record(files, id)), &st) == nil && st.Ino == want.Ino {
+				if _, isEpoch := store.EpochNamed(name); (isEpoch || dir != place) &&
+					unix.Lstat(path.Join(dir, name, store.Record(store.Files, id)), &st) == nil && st.Ino == want.Ino {
 					n++
 				}
 			}
@@ -46,7 +48,7 @@ func CountLinks(c Config, open string) (n uint64) {
 func SharedDir(c Config) string {
 	for _, place := range c.places() {
 		if unix.Access(place, unix.W_OK) == nil {
-			return path.Join(place, files)
+			return path.Join(place, store.Files)
 		}
 	}
 	return ""
@@ -56,11 +58,11 @@ func SharedDir(c Config) string {
 // would not find that name in a followed tree.
 func findOtherName(j *Journal, unnamed *spot) *spot {
 	var st unix.Stat_t
-	if !j.cfg.Follow || unix.Fstat(unnamed.dir.fd, &st) != nil || st.Nlink <= CountLinks(j.cfg, procfs.OwnFD(unnamed.dir.fd)) {
+	if !j.cfg.Follow || unix.Fstat(unnamed.Dir.FD, &st) != nil || st.Nlink <= CountLinks(j.cfg, procfs.OwnFD(unnamed.Dir.FD)) {
 		return nil
 	}
 	links := procfs.Links{Budget: procfs.SearchTime}
-	name, _ := links.Find(&st, append([]string{path.Dir(unnamed.path())}, j.cfg.Dirs...)...)
+	name, _ := links.Find(&st, append([]string{path.Dir(unnamed.Path())}, j.cfg.Dirs...)...)
 	s, err := spotAt(unix.AT_FDCWD, name)
 	if err != nil {
 		return nil

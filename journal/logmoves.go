@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // The batch system makes a new file at a Log's name for every run, so a playback cannot move the old one back there.
@@ -29,14 +30,14 @@ func isLog(j *Journal, name string) bool {
 	if len(j.volumes) == 0 || !job.Exempt(name, j.cfg.Exempt) {
 		return false
 	}
-	_, err := readLink(j.volumes[0].store.place.fd, logEntry(logDeclared, name))
+	_, err := vfs.ReadLink(j.volumes[0].store.Place.FD, logEntry(logDeclared, name))
 	return err == nil
 }
 
 // moveLog renames a Log. It makes the call, as the record needs its result.
 func (p *preparation) moveLog() error {
-	j, v, from, to := p.j, p.j.volumes[0], p.from.path(), p.to.path()
-	if p.e != nil && p.in.Flags == 0 && p.to.file.id != nothing && p.to.file.id != p.from.file.id { // the journal keeps a file that is replaced
+	j, v, from, to := p.j, p.j.volumes[0], p.from.Path(), p.to.Path()
+	if p.e != nil && p.in.Flags == 0 && p.to.File.ID != vfs.Nothing && p.to.File.ID != p.from.File.ID { // the journal keeps a file that is replaced
 		if err := errors.Join(p.e.visit(p.to), p.keepRemoved(p.to, false)); err != nil {
 			return err
 		}
@@ -45,17 +46,17 @@ func (p *preparation) moveLog() error {
 		noteHeldLog(j, from)
 		return nil
 	}
-	err := unix.Renameat2(p.from.dir.fd, p.from.name, p.to.dir.fd, p.to.name, uint(p.in.Flags))
+	err := unix.Renameat2(p.from.Dir.FD, p.from.Name, p.to.Dir.FD, p.to.Name, uint(p.in.Flags))
 	if p.res.Answered = true; errors.As(err, &p.res.Errno) {
 		return nil
 	}
 	j.movedLogs.Store(to, true)
-	policy, _ := readLink(v.store.place.fd, logEntry(logDeclared, from))
-	_ = unix.Symlinkat(policy, v.store.place.fd, logEntry(logDeclared, to)) // it may be declared
+	policy, _ := vfs.ReadLink(v.store.Place.FD, logEntry(logDeclared, from))
+	_ = unix.Symlinkat(policy, v.store.Place.FD, logEntry(logDeclared, to)) // it may be declared
 	v.inEpoch(func(e *epoch) {
-		entry := fmt.Sprintf("%s%06d@%d", logMoved, len(logMoves(v.store.place.path, 0)), e.store.n)
-		if err := unix.Symlinkat(fmt.Sprintf("%q %q", from, to), v.store.place.fd, entry); err != nil {
-			e.store.warn(handleID([]byte(from)), fmt.Sprintf("%s is not moved back: its change could not be recorded: %v", from, err))
+		entry := fmt.Sprintf("%s%06d@%d", logMoved, len(logMoves(v.store.Place.Path, 0)), e.store.N)
+		if err := unix.Symlinkat(fmt.Sprintf("%q %q", from, to), v.store.Place.FD, entry); err != nil {
+			e.store.Warn(vfs.HandleID([]byte(from)), fmt.Sprintf("%s is not moved back: its change could not be recorded: %v", from, err))
 		}
 	})
 	return nil
@@ -86,7 +87,7 @@ func logMoves(place string, since job.Epoch) (moves []logMove) {
 func UndoLogMoves(c Config, since job.Epoch, undo func(from, to string) error) error {
 	for _, place := range c.places() {
 		for _, m := range logMoves(place, since) {
-			if err := undo(m.from, m.to); err != nil && !absent(err) {
+			if err := undo(m.from, m.to); err != nil && !vfs.Absent(err) {
 				return err
 			}
 			_ = os.Remove(m.entry) // another node may be quicker

@@ -12,6 +12,8 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/outside"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // The output files of a batch job are restored by lam, and are among Config.Exempt. The journal records where the
@@ -41,7 +43,7 @@ type Log struct {
 	Path  string
 }
 
-func logEntry(kind, path string) string { return kind + string(handleID([]byte(path))) }
+func logEntry(kind, path string) string { return kind + string(vfs.HandleID([]byte(path))) }
 
 func lengthEntry(path string, e job.Epoch) string {
 	return fmt.Sprint(logEntry(logLength, path), "@", int64(e))
@@ -81,7 +83,7 @@ func (l Log) Declare(e job.Epoch, p LogPolicy) error {
 	}
 	var errs []error
 	for _, place := range l.Files.places() {
-		names, _ := list(unix.AT_FDCWD, place) // most places do not exist
+		names, _ := vfs.List(unix.AT_FDCWD, place) // most places do not exist
 		for _, name := range names {
 			if links[name] != "" || strings.HasPrefix(name, logEntry(logLength, l.Path)+"@") || name == logEntry(logCut, l.Path) {
 				errs = append(errs, os.Remove(filepath.Join(place, name)))
@@ -128,12 +130,12 @@ func noteHeldLog(j *Journal, name string) {
 	}
 	v := j.volumes[0]
 	v.inEpoch(func(e *epoch) {
-		if !e.outside.markOutput(name) {
+		if !e.outside.MarkOutput(name) {
 			return
 		}
-		for entry, text := range map[string]string{logEntry(logByName, name): "-", lengthEntry(name, e.store.n): lengthText(name)} {
-			if err := unix.Symlinkat(text, v.store.place.fd, entry); err != nil && !errors.Is(err, unix.EEXIST) {
-				e.store.warn(handleID([]byte(name)), fmt.Sprintf("%s is not rolled back: its change could not be recorded: %v", name, err))
+		for entry, text := range map[string]string{logEntry(logByName, name): "-", lengthEntry(name, e.store.N): lengthText(name)} {
+			if err := unix.Symlinkat(text, v.store.Place.FD, entry); err != nil && !errors.Is(err, unix.EEXIST) {
+				e.store.Warn(vfs.HandleID([]byte(name)), fmt.Sprintf("%s is not rolled back: its change could not be recorded: %v", name, err))
 			}
 		}
 	})
@@ -141,7 +143,7 @@ func noteHeldLog(j *Journal, name string) {
 
 // logLengths calls do for each entry of logLength.
 func logLengths(v *volume, do func(entry string, e job.Epoch)) error {
-	names, err := list(v.store.place.fd, ".")
+	names, err := vfs.List(v.store.Place.FD, ".")
 	for _, name := range names {
 		_, number, _ := strings.Cut(name, "@")
 		if n, err := strconv.ParseInt(number, 10, 64); err == nil && strings.HasPrefix(name, logLength) {
@@ -155,7 +157,7 @@ func logLengths(v *volume, do func(entry string, e job.Epoch)) error {
 func dropLogs(v *volume, before job.Epoch) error {
 	return logLengths(v, func(entry string, e job.Epoch) {
 		if e < before {
-			_ = unix.Unlinkat(v.store.place.fd, entry, 0) // another node may be quicker
+			_ = unix.Unlinkat(v.store.Place.FD, entry, 0) // another node may be quicker
 		}
 	})
 }
@@ -166,12 +168,12 @@ func backLogs(j *Journal, to job.Epoch, claim string) (notes []job.Note, err err
 	if j.onConflict != job.ConflictLeave { // a restart, for which the files were restored
 		return nil, nil
 	}
-	moves, lengths := logMoves(v.store.place.path, to), map[string]int64{}
+	moves, lengths := logMoves(v.store.Place.Path, to), map[string]int64{}
 	if err := UndoLogMoves(j.cfg, to, func(from, to string) error { return os.Rename(to, from) }); err != nil {
 		return nil, err
 	}
 	err = logLengths(v, func(entry string, e job.Epoch) {
-		text, _ := readLink(v.store.place.fd, entry)
+		text, _ := vfs.ReadLink(v.store.Place.FD, entry)
 		length, name, ok := parseLength(text)
 		for _, m := range moves {
 			if name == m.to {
@@ -183,7 +185,7 @@ func backLogs(j *Journal, to job.Epoch, claim string) (notes []job.Note, err err
 		}
 	})
 	for name, length := range lengths {
-		policy, _ := readLink(v.store.place.fd, logEntry(logDeclared, name))
+		policy, _ := vfs.ReadLink(v.store.Place.FD, logEntry(logDeclared, name))
 		size, _, _ := parseLength(lengthText(name))
 		switch {
 		case size == length, LogPolicy(policy) == LogLeave:
@@ -205,11 +207,11 @@ func backLogs(j *Journal, to job.Epoch, claim string) (notes []job.Note, err err
 // cutLog removes the end of a file, unless another node does.
 func cutLog(v *volume, name string, r aside.Range, claim string) (job.Note, error) {
 	entry, text := logEntry(logCut, name), fmt.Sprint(r.At, " ", claim)
-	if errors.Is(unix.Symlinkat("-", v.store.place.fd, logEntry(entry, claim)), unix.EEXIST) {
+	if errors.Is(unix.Symlinkat("-", v.store.Place.FD, logEntry(entry, claim)), unix.EEXIST) {
 		return job.Note{}, nil
 	}
-	return discardOutside(v.store.asideStore(), aside.Change{Path: name, Ranges: []aside.Range{r}, Do: func() error {
-		_ = unix.Unlinkat(v.store.place.fd, entry, 0) // there may be none
-		return errors.Join(unix.Symlinkat(text, v.store.place.fd, entry), unix.Truncate(name, r.At))
+	return outside.Discard(v.store.AsideStore(), aside.Change{Path: name, Ranges: []aside.Range{r}, Do: func() error {
+		_ = unix.Unlinkat(v.store.Place.FD, entry, 0) // there may be none
+		return errors.Join(unix.Symlinkat(text, v.store.Place.FD, entry), unix.Truncate(name, r.At))
 	}})
 }

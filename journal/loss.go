@@ -7,26 +7,28 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // Loss returns the newest loss that this process has met. It never waits for a disk.
-func (j *Journal) Loss() job.JournalLoss { return j.env.tracker.Loss() }
+func (j *Journal) Loss() job.JournalLoss { return j.env.Losses.Loss() }
 
 // ReadLoss returns a loss that affects a rollback to an epoch, as far as this host can read the job's journals. It
 // changes nothing, and may be called while the job runs. Recurs is not stored.
 func ReadLoss(c Config, to job.Epoch) job.JournalLoss {
 	for _, place := range c.allPlaces() {
-		names, _ := list(unix.AT_FDCWD, place) // most places do not exist
+		names, _ := vfs.List(unix.AT_FDCWD, place) // most places do not exist
 		for _, name := range names {
-			n, ok := epochNamed(strings.TrimPrefix(name, voidPrefix))
+			n, ok := store.EpochNamed(strings.TrimPrefix(name, store.VoidPrefix))
 			if !ok || n < to {
 				continue
 			}
-			if reason := readEpochLoss(place, name); reason != "" {
+			if reason := store.ReadEpochLoss(place, name); reason != "" {
 				return job.JournalLoss{Epoch: n, Reason: reason}
 			}
-			if slices.Contains(c.places(), place) && !slices.Contains(names, epochName(to)) {
-				return job.JournalLoss{Epoch: to, Reason: describeRemoval(place)}
+			if slices.Contains(c.places(), place) && !slices.Contains(names, store.EpochName(to)) {
+				return job.JournalLoss{Epoch: to, Reason: store.DescribeRemoval(place)}
 			}
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 // Every kind of loss is known to the job and to a reader of the journal, and does not affect the next epoch.
@@ -19,18 +21,18 @@ func TestLossIsReported(t *testing.T) {
 			r.patch("large", "x")
 		},
 		"all that was kept": func(_ *rig, q *share) { q.files = q.used().files },
-		"were removed":      func(r *rig, _ *share) { r.ok(os.Remove(r.j.volumes[0].store.place.path + "/epoch-1/" + whole)) },
+		"were removed":      func(r *rig, _ *share) { r.ok(os.Remove(r.j.volumes[0].store.Place.Path + "/epoch-1/" + store.Whole)) },
 	} {
 		r := newRig(t)
 		q, v := r.limit(r.j, 0, 0), r.j.volumes[0]
 		r.create("large", noise(2<<20))
 		r.begin(1)
-		if r.j.env.tracker.findRemoval(v.store); r.j.Loss().Affects(0) || ReadLoss(r.j.cfg, 1).Affects(0) {
+		if r.j.env.Losses.FindRemoval(v.store); r.j.Loss().Affects(0) || ReadLoss(r.j.cfg, 1).Affects(0) {
 			t.Fatal("a new journal has a loss")
 		}
 		lose(r, q)
-		v.store.space.ease()
-		r.j.env.tracker.findRemoval(v.store)
+		v.store.Space.Ease()
+		r.j.env.Losses.FindRemoval(v.store)
 		if got, read := r.j.Loss(), ReadLoss(r.j.cfg, 1); !got.NeedsCheckpoint(1) || !strings.Contains(got.Reason, reason) || !read.Affects(1) {
 			t.Errorf("%s: %+v; on disk %+v", reason, got, read)
 		}
@@ -67,7 +69,7 @@ func TestOlderEpochMakesRoom(t *testing.T) {
 		r.unlink(fmt.Sprint(epoch))
 	}
 	q.bytes = 9 << 20
-	if r.j.volumes[0].store.space.ease(); !r.j.Loss().Affects(1) || r.j.Loss().Affects(2) {
+	if r.j.volumes[0].store.Space.Ease(); !r.j.Loss().Affects(1) || r.j.Loss().Affects(2) {
 		t.Errorf("%+v", r.j.Loss())
 	}
 	r.silently(2, "a", want)

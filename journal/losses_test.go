@@ -38,7 +38,7 @@ func TestEpochOfOneNode(t *testing.T) {
 	f.write(0, "before")
 	r.another().begin(2)
 	f.write(0, strings.Repeat("x", largestAtEpoch+1))
-	if all, err := v.store.epochs(); err != nil || len(all) != 2 {
+	if all, err := v.store.Epochs(); err != nil || len(all) != 2 {
 		t.Fatal(all, err)
 	}
 	r.silently(1, "a", want)
@@ -50,7 +50,7 @@ func TestKilledOverALoss(t *testing.T) {
 		r, _, want := withBlocks(t)
 		dying := r.another()
 		g, kill := dying.update("a"), killAt(at)
-		dying.j.env.disk.before = func(op string) error { err := kill(op); killed = err != nil; return err }
+		dying.j.env.Disk.Before = func(op string) error { err := kill(op); killed = err != nil; return err }
 		_ = dying.j.NoteUnannounced(g.fd) // its program dies with it
 		if notes := r.back(1, "a"); len(notes) == 0 && !maps.Equal(want, snapshot(t, r.dir)) {
 			t.Fatalf("killed at step %d: the file neither goes back nor is named", at)
@@ -62,7 +62,7 @@ func TestKilledOverALoss(t *testing.T) {
 func TestRoomForTheLoss(t *testing.T) {
 	r, f, _ := withBlocks(t)
 	full := true
-	r.j.env.disk.before = func(op string) error {
+	r.j.env.Disk.Before = func(op string) error {
 		if full = full && op != "unlink"; full {
 			return unix.ENOSPC
 		}
@@ -94,13 +94,13 @@ func TestLossOfALaterEpoch(t *testing.T) {
 		r.ok(r.j.NoteUnannounced(f.fd))
 		_, err := unix.Pwrite(f.fd, []byte("unseen"), 140000)
 		r.ok(err)
-		r.j.volumes[0].store.report.lost()
+		r.j.volumes[0].store.Report.Take()
 	}
 	for at, killed := 1, true; killed; at++ {
 		r, f, _ := withBlocks(t)
 		lose(r, f)
 		dying := r.another()
-		dying.j.env.disk.before = killAt(at)
+		dying.j.env.Disk.Before = killAt(at)
 		_, err := dying.j.Back(t.Context(), 1, "first")
 		killed = err != nil
 		if notes := r.back(1, "second"); len(notes) != 1 || !strings.Contains(notes[0], "/work/a could not be kept") {

@@ -11,6 +11,8 @@ import (
 	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/call"
+	"github.com/lampause/lampause/journal/internal/outside"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // OutsideChange is what a program is about to do to a name outside of the covered directories.
@@ -18,12 +20,12 @@ type OutsideChange string
 
 // The changes.
 const (
-	OutsideWrite   = OutsideChange(opBlind)   // change the file in ways that are not announced
-	OutsideReplace = OutsideChange(opReplace) // empty the file, or put a new one at the name
-	OutsideRemove  = OutsideChange(opRemove)  // remove the name
-	OutsideMove    = OutsideChange(opMove)    // rename the file
+	OutsideWrite   = OutsideChange(outside.OpBlind)   // change the file in ways that are not announced
+	OutsideReplace = OutsideChange(outside.OpReplace) // empty the file, or put a new one at the name
+	OutsideRemove  = OutsideChange(outside.OpRemove)  // remove the name
+	OutsideMove    = OutsideChange(outside.OpMove)    // rename the file
 
-	OutsideAttributes = OutsideChange(opScratch) // change mode or times, which only scratch files get back
+	OutsideAttributes = OutsideChange(outside.OpScratch) // change mode or times, which only scratch files get back
 )
 
 // NoteOutside logs a change for which another method has returned ErrOutside. name is absolute, and
@@ -31,7 +33,7 @@ const (
 func (j *Journal) NoteOutside(name string, c OutsideChange) {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	j.noteOutside(name, outsideChange{Op: outsideOp(c)})
+	j.noteOutside(name, outside.Change{Op: outside.Op(c)})
 }
 
 // OpenOutside follows an Open of a regular file that has returned ErrOutside; name is as for NoteOutside.
@@ -41,7 +43,7 @@ func (j *Journal) NoteOutside(name string, c OutsideChange) {
 func (j *Journal) OpenOutside(at At, name string, flags int, mode uint32, announce bool) (int, error) {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	if !j.noteOutside(name, outsideChange{Op: opOpen, Flags: flags}) || !announce && !exclusive(flags) {
+	if !j.noteOutside(name, outside.Change{Op: outside.OpOpen, Flags: flags}) || !announce && !call.Exclusive(flags) {
 		return -1, ErrOutside
 	}
 	return openFile(at.Dir, at.Name, flags, mode)
@@ -54,17 +56,17 @@ func (j *Journal) MakeOutside(name string, call func() error) error {
 	if !j.LogsOutside(name) {
 		return ErrOutside
 	}
-	if _, err := os.Lstat(name); absent(err) {
-		j.NoteOutside(name, OutsideChange(opMade))
+	if _, err := os.Lstat(name); vfs.Absent(err) {
+		j.NoteOutside(name, OutsideChange(outside.OpMade))
 	}
 	return call()
 }
 
 // MkdirOutside is MakeOutside for Mkdir.
 func (j *Journal) MkdirOutside(at At, name string, mode uint32) error {
-	f, _ := look(at.Dir, at.Name) // else it is of no kind
+	f, _ := vfs.Look(at.Dir, at.Name) // else it is of no kind
 	j.mu.RLock()
-	reused := j.LogsOutside(name) && f.is(unix.S_IFDIR) && j.takeLeftover(f.id, func() bool { return true })
+	reused := j.LogsOutside(name) && f.Is(unix.S_IFDIR) && j.takeLeftover(f.ID, func() bool { return true })
 	if j.mu.RUnlock(); reused {
 		return nil
 	}
@@ -74,7 +76,7 @@ func (j *Journal) MkdirOutside(at At, name string, mode uint32) error {
 // outside is record for a call whose names have no journal.
 func (p *preparation) outside() error {
 	s, to := p.from, p.to
-	if p.coveredOnly && !s.uncovered && (to == nil || !to.uncovered) && (p.in.Op != call.Rename || !isLog(p.j, s.path())) {
+	if p.coveredOnly && !s.uncovered && (to == nil || !to.uncovered) && (p.in.Op != call.Rename || !isLog(p.j, s.Path())) {
 		if p.in.Follow && p.in.Name.Path != "" { // it may lead to a covered file
 			return errors.Join(p.lookAt(s, false), ErrOutside)
 		}
@@ -93,19 +95,19 @@ func (p *preparation) outside() error {
 		return nil
 	case failure != nil && !s.uncovered, errors.Is(failure, ErrOutside), p.opensOnly(), failure == nil && p.isForbidden():
 		return ErrOutside
-	case s.uncovered && (failure == nil || isRemote(s.dir)): // a cache may be wrong
-		return &uncoveredError{s.dir.path}
+	case s.uncovered && (failure == nil || vfs.IsRemote(s.Dir)): // a cache may be wrong
+		return &uncoveredError{s.Dir.Path}
 	case failure != nil:
 		return failure
 	case to != nil && to.uncovered:
-		return &uncoveredError{to.dir.path}
-	case p.in.Op == call.Rename && p.in.Flags != unix.RENAME_EXCHANGE && isLog(p.j, s.path()):
+		return &uncoveredError{to.Dir.Path}
+	case p.in.Op == call.Rename && p.in.Flags != unix.RENAME_EXCHANGE && isLog(p.j, s.Path()):
 		return p.moveLog()
 	}
-	p.eachChange(func(s *spot, ev outsideChange) {
-		before := p.j.outside.scratchClass(s.path()) // a removal ends the record of the name
-		if p.j.noteOutside(s.path(), ev) && (s.file.id == nothing || s.file.is(unix.S_IFREG)) && cmp.Or(before, p.j.outside.scratchClass(s.path())) == scratchdir.Other {
-			p.res.Outside = append(p.res.Outside, s.path())
+	p.eachChange(func(s *spot, ev outside.Change) {
+		before := p.j.outside.ScratchClass(s.Path()) // a removal ends the record of the name
+		if p.j.noteOutside(s.Path(), ev) && (s.File.ID == vfs.Nothing || s.File.Is(unix.S_IFREG)) && cmp.Or(before, p.j.outside.ScratchClass(s.Path())) == scratchdir.Other {
+			p.res.Outside = append(p.res.Outside, s.Path())
 		}
 	})
 	return nil
@@ -114,42 +116,42 @@ func (p *preparation) outside() error {
 // isForbidden reports whether the call fails for lack of rights, as when Python tries to cache a system module.
 func (p *preparation) isForbidden() bool {
 	s := cmp.Or(p.to, p.from)
-	name := in(s.dir.fd, s.name)
+	name := vfs.PathIn(s.Dir.FD, s.Name)
 	switch {
 	case p.in.Op == call.Permissions, p.in.Op == call.Times, p.in.Name.Path == "":
 		return false
-	case p.in.Op.OnNames(), s.file.id == nothing:
-		name = in(s.dir.fd, "")
+	case p.in.Op.OnNames(), s.File.ID == vfs.Nothing:
+		name = vfs.PathIn(s.Dir.FD, "")
 	}
 	err := unix.Faccessat(unix.AT_FDCWD, name, unix.W_OK, unix.AT_EACCESS)
 	return errors.Is(err, unix.EROFS) || (errors.Is(err, unix.EACCES) || errors.Is(err, unix.EPERM)) && p.in.Caller.Trusts()
 }
 
 // eachChange tells what the call does to each of its names, in the terms of the log.
-func (p *preparation) eachChange(do func(*spot, outsideChange)) {
-	s, op := p.from, opScratch
+func (p *preparation) eachChange(do func(*spot, outside.Change)) {
+	s, op := p.from, outside.OpScratch
 	switch {
 	case p.to != nil:
-		if p.in.Op == call.Rename && p.j.outside.scratch != nil && s.file.is(unix.S_IFDIR) && !p.j.stores.concerns(p.to.path()) {
-			p.j.outside.scratch.Rename(s.path(), p.to.path(), p.j.stores.concerns)
+		if p.in.Op == call.Rename && p.j.outside.Scratch != nil && s.File.Is(unix.S_IFDIR) && !p.j.stores.Concerns(p.to.Path()) {
+			p.j.outside.Scratch.Rename(s.Path(), p.to.Path(), p.j.stores.Concerns)
 		}
 		if p.in.Op == call.Rename {
-			do(s, outsideChange{Op: opMove})
+			do(s, outside.Change{Op: outside.OpMove})
 		}
-		s, op = p.to, opReplace
+		s, op = p.to, outside.OpReplace
 	case p.in.Op == call.Open:
-		op = opOpen
+		op = outside.OpOpen
 	case p.in.Op == call.Make && p.in.Flags != unix.S_IFSOCK && p.in.Flags != unix.S_IFREG:
-		op = opMade
+		op = outside.OpMade
 	case p.in.Op == call.Unlink:
-		op = opRemove
+		op = outside.OpRemove
 	case p.in.Op == call.Make, p.in.Op == call.Overwrite && p.in.From == 0 && p.in.Name.Path != "":
-		op = opReplace
-	case p.in.Op == call.Overwrite && (p.in.Name.Path != "" || p.in.From < s.file.stamp().Size):
-		op = opBlind
+		op = outside.OpReplace
+	case p.in.Op == call.Overwrite && (p.in.Name.Path != "" || p.in.From < s.File.Stamp().Size):
+		op = outside.OpBlind
 	}
-	if s.name != "" {
-		do(s, outsideChange{Op: op, Flags: p.in.Flags})
+	if s.Name != "" {
+		do(s, outside.Change{Op: op, Flags: p.in.Flags})
 	}
 }
 
@@ -158,43 +160,43 @@ func (p *preparation) trackScratch() {
 	if !p.from.followed && p.from.v != nil && (p.to == nil || !p.to.followed && p.to.v != nil) {
 		return
 	}
-	p.eachChange(func(s *spot, ev outsideChange) {
-		name := s.asCalled().path()
+	p.eachChange(func(s *spot, ev outside.Change) {
+		name := s.asCalled().Path()
 		if s.v != nil && !s.followed || job.Exempt(name, p.j.cfg.Exempt) {
 			return
 		}
-		if p.j.outside.trackName(name, ev); s.followed && p.j.outside.scratch != nil && p.j.outside.scratch.Has(name) && p.j.outside.scratch.Temporary(name) {
+		if p.j.outside.TrackName(name, ev); s.followed && p.j.outside.Scratch != nil && p.j.outside.Scratch.Has(name) && p.j.outside.Scratch.Temporary(name) {
 			p.j.trees.journaled.Store(name, true)
 		}
-		if ev.Op == opRemove && p.j.outside.scratch != nil {
-			p.j.outside.scratch.Remove(name)
+		if ev.Op == outside.OpRemove && p.j.outside.Scratch != nil {
+			p.j.outside.Scratch.Remove(name)
 		}
 	})
 }
 
 // noteOutside logs a change, and reports whether its path is one of LogsOutside. The caller holds j.mu.
-func (j *Journal) noteOutside(name string, ev outsideChange) (logged bool) {
-	opens := ev.Op == opOpen
-	if len(j.volumes) == 0 || opens && exclusive(ev.Flags) && !makeWay(j.stores[0], name) {
+func (j *Journal) noteOutside(name string, ev outside.Change) (logged bool) {
+	opens := ev.Op == outside.OpOpen
+	if len(j.volumes) == 0 || opens && call.Exclusive(ev.Flags) && !outside.MakeWay(j.stores[0], name) {
 		return false
 	}
-	if ev.Op != opScratch && (!opens || ev.Flags&unix.O_ACCMODE != unix.O_RDONLY) {
+	if ev.Op != outside.OpScratch && (!opens || ev.Flags&unix.O_ACCMODE != unix.O_RDONLY) {
 		noteHeldLog(j, name)
 	}
-	if !isOutside(j.stores, name) {
+	if !outside.Includes(j.stores, name) {
 		return false
 	}
-	j.outside.trackName(name, ev)
+	j.outside.TrackName(name, ev)
 	v := j.volumes[0]
-	entry, logged := j.outside.describe(j.stores, name, ev)
+	entry, logged := j.outside.Describe(j.stores, name, ev)
 	if logged {
 		v.logOutsideName(name, entry.Op)
 	}
 	if entry.Op != "" {
-		v.inEpoch(func(e *epoch) { e.outside.add(name, entry) })
+		v.inEpoch(func(e *epoch) { e.outside.Add(name, entry) })
 	}
-	if ev.Op == opRemove && j.outside.scratch != nil {
-		j.outside.scratch.Remove(name)
+	if ev.Op == outside.OpRemove && j.outside.Scratch != nil {
+		j.outside.Scratch.Remove(name)
 	}
 	return logged
 }
@@ -207,12 +209,12 @@ func (j *Journal) NoteInContainer(name string) {
 	if len(j.volumes) == 0 || aside.Disposable(name) || job.Exempt(name, j.cfg.Exempt) {
 		return
 	}
-	j.volumes[0].inEpoch(func(e *epoch) { e.outside.addContained(name) })
+	j.volumes[0].inEpoch(func(e *epoch) { e.outside.AddContained(name) })
 }
 
 // LogsOutside reports whether changes at a path are logged, unless Config.Follow covers it: it is not below Config.Dirs,
 // exempt, or a cache.
-func (j *Journal) LogsOutside(name string) bool { return isLogged(j.stores, name) }
+func (j *Journal) LogsOutside(name string) bool { return outside.IsLogged(j.stores, name) }
 
 // holdOutside logs a file that the job can write at an epoch, unless the journal takes care of it. s is its spot, if it
 // has one. A late file is left to the engine, like one in a mount below a covered directory.
@@ -220,20 +222,20 @@ func (j *Journal) holdOutside(w Writer, s *spot, late bool) {
 	name := w.path()
 	noteHeldLog(j, name)
 	covered := s != nil && s.v != nil
-	late = late || !covered && j.stores.concerns(name) && !w.Map && j.stores.inOtherMount(name) // w.File may be in another mount namespace
+	late = late || !covered && j.stores.Concerns(name) && !w.Map && j.stores.InOtherMount(name) // w.File may be in another mount namespace
 	logged := j.LogsOutside(name)
 	if logged {
-		j.outside.trackHeld(name)
+		j.outside.TrackHeld(name)
 	}
-	if !(logged && !covered) && !((covered || j.stores.concerns(name)) && (late || w.Imaged)) {
+	if !(logged && !covered) && !((covered || j.stores.Concerns(name)) && (late || w.Imaged)) {
 		return
 	}
-	ev, class := outsideChange{Op: opHold}, j.outside.scratchClass(name)
+	ev, class := outside.Change{Op: outside.OpHold}, j.outside.ScratchClass(name)
 	switch {
 	case w.Imaged:
-		ev.Op = opImage
+		ev.Op = outside.OpImage
 	case w.Map:
-		ev.Op = opView
+		ev.Op = outside.OpView
 	case w.Append:
 		ev.Flags = unix.O_APPEND
 	case w.Update:
@@ -241,33 +243,33 @@ func (j *Journal) holdOutside(w Writer, s *spot, late bool) {
 	}
 	j.volumes[0].inEpoch(func(e *epoch) {
 		if late {
-			e.outside.holdLate(name)
+			e.outside.HoldLate(name)
 		} else {
-			e.outside.hold(name, ev, class)
+			e.outside.Hold(name, ev, class)
 		}
 	})
 }
 
 // TrackScratch makes the journal record scratch files in names. Call it before the first process starts.
-func (j *Journal) TrackScratch(names *scratchdir.Names) { j.outside.scratch = names }
+func (j *Journal) TrackScratch(names *scratchdir.Names) { j.outside.Scratch = names }
 
 // TakeOutside follows Begin. It returns files outside of the covered directories that this node's processes have
 // written since the last call, with true for those that they still have open or mapped.
-func (j *Journal) TakeOutside() map[string]bool { return j.outside.takeNames() }
+func (j *Journal) TakeOutside() map[string]bool { return j.outside.TakeNames() }
 
 // Settled says, for files that the job had open or mapped at the epoch of the last RollBack, who has the last
 // word. True: the file must stay as it is now. False: the engine rolls it back, even in a covered directory.
 func (j *Journal) Settled() map[string]bool {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	return j.outcome.settled
+	return j.outcome.Settled
 }
 
 // ChangedScratch returns the scratch files that the last RollBack has left to be restored from the image.
 func (j *Journal) ChangedScratch() []string {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	return j.outcome.changedScratch
+	return j.outcome.ChangedScratch
 }
 
 // RemovedOutside lists files of an epoch that the job has removed since, and that no rollback brings back.
@@ -279,7 +281,7 @@ func RemovedOutside(cfg Config, since job.Epoch) (paths []string, err error) {
 		return nil, err
 	}
 	for _, v := range j.volumes {
-		more, err := j.logsOf(v).removed(since)
+		more, err := j.logsOf(v).Removed(since)
 		if err != nil {
 			return nil, errors.Join(err, j.Close())
 		}
@@ -288,6 +290,6 @@ func RemovedOutside(cfg Config, since job.Epoch) (paths []string, err error) {
 	return paths, j.Close()
 }
 
-func (j *Journal) logsOf(v *volume) outsideReader {
-	return newOutsideReader(v.store, j.stores, j.onConflict)
+func (j *Journal) logsOf(v *volume) outside.Logs {
+	return outside.LogsOf(v.store, j.stores, j.onConflict)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/planner"
 )
 
 // holder is a job that has a file outside of its directory open.
@@ -101,7 +102,7 @@ func TestConflictOutside(t *testing.T) {
 	a := newHolder(t, t.TempDir(), "a", unix.O_WRONLY, false)
 	a.stop()
 	a.ok(os.WriteFile(a.file.Name(), []byte("newer"), 0o600))
-	if got, err := Conflicts(a.cfg, 1); !slices.Equal(got, []job.Conflict{{Path: a.file.Name(), What: wasChanged}}) {
+	if got, err := Conflicts(a.cfg, 1); !slices.Equal(got, []job.Conflict{{Path: a.file.Name(), What: planner.WasChanged}}) {
 		t.Errorf("%v, %v", got, err)
 	}
 	a.start()

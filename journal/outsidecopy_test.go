@@ -10,11 +10,13 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/outside"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 func TestRewrittenOutside(t *testing.T) {
 	const none = "no file"
-	large := strings.Repeat("x", largestOutside+1)
+	large := strings.Repeat("x", outside.LargestCopy+1)
 	write := func(r *rig, name, text string) { r.ok(os.WriteFile(name, []byte(text), 0o600)) }
 	rewrite := func(r *rig, name string) {
 		r.j.NoteOutside(name, OutsideReplace)
@@ -97,7 +99,7 @@ func TestRewrittenOutside(t *testing.T) {
 				notes, err := r.j.RollBack(t.Context(), 1, claim, job.ConflictLeave)
 				r.ok(err)
 				got, err := os.ReadFile(file)
-				if absent(err) {
+				if vfs.Absent(err) {
 					got = []byte(none)
 				}
 				items, err := aside.ListAll(AsideDirs(r.j.cfg))
@@ -125,7 +127,7 @@ func TestMappedAtALaterEpoch(t *testing.T) {
 func TestRemovedOutside(t *testing.T) {
 	r, dir := newRig(t), t.TempDir()
 	r.begin(1)
-	for name, size := range map[string]int{dir + "/small": 1, dir + "/large": largestOutside + 1} {
+	for name, size := range map[string]int{dir + "/small": 1, dir + "/large": outside.LargestCopy + 1} {
 		r.ok(os.WriteFile(name, make([]byte, size), 0o600))
 		r.j.NoteOutside(name, OutsideRemove)
 		r.ok(os.Remove(name))

@@ -17,6 +17,8 @@ import (
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/planner"
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 const (
@@ -52,7 +54,7 @@ func (r *watchedRig) start() {
 	var err error
 	r.j, err = Open(r.cfg)
 	r.ok(err)
-	r.j.volumes[0].store.cloneless.Store(true) // writes are announced, whatever the file system
+	r.j.volumes[0].store.Cloneless.Store(true) // writes are announced, whatever the file system
 	r.j.WatchCloses(r.writers)
 }
 
@@ -236,7 +238,7 @@ func TestOutsiderAndRecovery(t *testing.T) {
 		}},
 		"rewritten long after a crash": {held: unix.O_WRONLY, want: tree{"a": "newer"}, named: "/a ", act: func(r *watchedRig, _ *os.File) {
 			r.die()
-			r.ok(os.Chtimes(filepath.Join(r.cfg.places()[0], counter), time.Time{}, time.Now().Add(-time.Hour)))
+			r.ok(os.Chtimes(filepath.Join(r.cfg.places()[0], store.Counter), time.Time{}, time.Now().Add(-time.Hour)))
 			r.outsider("a", rewriteFlags, "newer")
 		}},
 		"appended to unseen": {held: appendFlags, want: tree{"a": "old"}, aside: []string{"a:+j+x"}, act: func(r *watchedRig, a *os.File) {
@@ -327,7 +329,7 @@ func TestRestartAfterNewerRun(t *testing.T) {
 			}
 			r.ok(os.Rename(r.path("log"), r.path("paper")))
 			before := snapshot(t, r.dir)
-			want := []job.Conflict{{Path: r.path("early"), What: wasChanged}, {Path: r.path("frame"), What: wasChanged}, {Path: r.path("log"), What: wasRemoved}}
+			want := []job.Conflict{{Path: r.path("early"), What: planner.WasChanged}, {Path: r.path("frame"), What: planner.WasChanged}, {Path: r.path("log"), What: planner.WasRemoved}}
 			var refused *job.ConflictError
 			if _, err := r.resume(1, job.ConflictRefuse); !errors.As(err, &refused) || !slices.Equal(refused.Conflicts, want) {
 				t.Fatalf("%v, want %v", err, want)
@@ -396,9 +398,9 @@ func TestJournalWithoutAccesses(t *testing.T) {
 	r.begin(1)
 	r.create("a", "job")
 	r.create("b", "job")
-	journal := r.j.volumes[0].e.store.dir.path
+	journal := r.j.volumes[0].e.store.Dir.Path
 	r.die()
-	for _, name := range []string{watched, sessions, accesses, holdings, shared, unlinked, chmods} {
+	for _, name := range []string{store.Watched, store.Sessions, store.Accesses, store.Holdings, store.Shared, store.Unlinked, store.Chmods} {
 		r.ok(os.RemoveAll(filepath.Join(journal, name)))
 	}
 	r.outsider("a", rewriteFlags, "newer a")
@@ -423,7 +425,7 @@ func TestTemporaryFilesLeaveNoRecords(t *testing.T) {
 		r.create("scratch", "x")
 		r.unlink("scratch")
 	}
-	if log, err := os.Stat(filepath.Join(r.j.volumes[0].e.store.dir.path, "records")); err != nil || log.Size() > 1000 {
+	if log, err := os.Stat(filepath.Join(r.j.volumes[0].e.store.Dir.Path, "records")); err != nil || log.Size() > 1000 {
 		t.Errorf("records: %+v, %v", log, err)
 	}
 }

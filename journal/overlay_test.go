@@ -11,11 +11,13 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // TestOverlay covers a directory only where a file that is changed stays the same one.
 func TestOverlay(t *testing.T) {
-	for options, want := range map[string]error{"": errOverlay, ",index=on,nfs_export=on": nil} {
+	for options, want := range map[string]error{"": vfs.ErrOverlay, ",index=on,nfs_export=on": nil} {
 		layers := mountTmpfs(t, "size=8m")
 		for _, d := range []string{"lower/work", "upper", "tmp", "all"} {
 			if err := os.MkdirAll(filepath.Join(layers, d), 0o755); err != nil {
@@ -54,7 +56,7 @@ func TestFUSE(t *testing.T) {
 	t.Cleanup(server.Wait)
 	server.Go(func() { serveNothing(dev) })
 	unmountLater(t, dir)
-	if _, err := Open(Config{Dirs: []string{dir}, Key: "test"}); !errors.Is(err, errFUSE) {
+	if _, err := Open(Config{Dirs: []string{dir}, Key: "test"}); !errors.Is(err, vfs.ErrFUSE) {
 		t.Error(err)
 	}
 }

@@ -12,6 +12,8 @@ import (
 
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/records"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // A node that was taken for dead may wake up and write after a playback. Its clock need not show
@@ -55,22 +57,22 @@ func (l *lateWrites) changed(e *epoch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a := &l.did
-	if a.writes = true; e != nil && !slices.Contains(a.epochs, e.store.n) {
-		a.epochs = append(a.epochs, e.store.n)
+	if a.writes = true; e != nil && !slices.Contains(a.epochs, e.store.N) {
+		a.epochs = append(a.epochs, e.store.N)
 	}
 }
 
 // begun records a new epoch, at which the programs have some files open for writing.
 func (l *lateWrites) begun(writers []Writer) {
-	l.did.epochs = slices.DeleteFunc(l.did.epochs, func(n job.Epoch) bool { return n < l.v.store.oldest })
+	l.did.epochs = slices.DeleteFunc(l.did.epochs, func(n job.Epoch) bool { return n < l.v.store.Oldest })
 	l.did.writes = len(l.openPaths(writers, 1)) > 0
 }
 
 // joined records that the programs stand still, and will go on from epoch n. They get their files
 // back without a call that the journal sees, so any file that the job wrote then may be theirs.
 func (l *lateWrites) joined(n job.Epoch) (err error) {
-	l.did = activity{writes: l.hasRecords(n, inodes, holdings)}
-	l.did.claims, err = l.v.store.links(claimed)
+	l.did = activity{writes: l.hasRecords(n, store.Inodes, store.Holdings)}
+	l.did.claims, err = l.v.store.Links(claimed)
 	return err
 }
 
@@ -86,25 +88,25 @@ func (j *Journal) Wrote(since job.Epoch) bool {
 }
 
 func (l *lateWrites) knowsFiles(since job.Epoch) bool {
-	all, err := l.v.store.epochs()
-	return err != nil && !vanished(err) || slices.ContainsFunc(all, func(n job.Epoch) bool {
-		return n >= since && l.hasRecords(n, inodes, names, holdings)
+	all, err := l.v.store.Epochs()
+	return err != nil && !vfs.Vanished(err) || slices.ContainsFunc(all, func(n job.Epoch) bool {
+		return n >= since && l.hasRecords(n, store.Inodes, store.Names, store.Holdings)
 	})
 }
 
 // hasRecords reports whether an epoch has any of some frequent kinds, or that is not known.
 func (l *lateWrites) hasRecords(n job.Epoch, kinds ...string) bool {
-	if log, err := fresh(l.v.store.place.fd, path.Join(epochName(n), records.LogName)); err == nil && log.Size > 0 {
+	if log, err := vfs.StatFresh(l.v.store.Place.FD, path.Join(store.EpochName(n), records.LogName)); err == nil && log.Size > 0 {
 		return true
 	}
-	return slices.ContainsFunc(kinds, func(kind string) bool { return !isEmpty(l.v.store.place.fd, path.Join(epochName(n), kind)) })
+	return slices.ContainsFunc(kinds, func(kind string) bool { return !vfs.IsEmpty(l.v.store.Place.FD, path.Join(store.EpochName(n), kind)) })
 }
 
 func (l *lateWrites) knewFiles() bool {
-	claims, err := l.v.store.links(claimed)
+	claims, err := l.v.store.Links(claimed)
 	return err != nil || slices.ContainsFunc(claims, func(claim string) bool {
-		text, err := readLink(l.v.store.place.fd, claim)
-		return err != nil && !vanished(err) || strings.HasSuffix(text, withFiles)
+		text, err := vfs.ReadLink(l.v.store.Place.FD, claim)
+		return err != nil && !vfs.Vanished(err) || strings.HasSuffix(text, withFiles)
 	})
 }
 
@@ -112,7 +114,7 @@ func (l *lateWrites) knewFiles() bool {
 func (l *lateWrites) openPaths(writers []Writer, most int) (paths []string) {
 	for _, w := range writers {
 		p := w.path()
-		if l.v.store.covers(p) && !slices.Contains(paths, p) {
+		if l.v.store.Covers(p) && !slices.Contains(paths, p) {
 			if paths = append(paths, p); len(paths) == most {
 				break
 			}
@@ -144,7 +146,7 @@ func (l *lateWrites) missed() ([]string, error) {
 	if !did.writes {
 		return nil, nil
 	}
-	all, err := l.v.store.links(claimed)
+	all, err := l.v.store.Links(claimed)
 	return slices.DeleteFunc(all, func(n string) bool { return slices.Contains(did.claims, n) }), err
 }
 
@@ -160,7 +162,7 @@ func (j *Journal) Confess(node job.NodeID, writers []Writer, inPlayback bool) er
 	for _, v := range j.volumes {
 		missed, err := v.late.missed()
 		if err == nil && len(missed) > 0 {
-			o := job.Overrun{Node: node, Dir: v.store.dirs()[0], Files: v.late.openPaths(writers, overrunFiles)}
+			o := job.Overrun{Node: node, Dir: v.store.Dirs()[0], Files: v.late.openPaths(writers, overrunFiles)}
 			if !inPlayback {
 				o.Epoch = v.late.cure(missed)
 			}
@@ -179,8 +181,8 @@ func (j *Journal) Confess(node job.NodeID, writers []Writer, inPlayback bool) er
 // opened under one of those has no record any more.
 func (l *lateWrites) cure(playbacks []string) (to job.Epoch) {
 	for i, claim := range playbacks {
-		name, err := readLink(l.v.store.place.fd, claim)
-		n, ok := epochNamed(strings.TrimSuffix(name, withFiles))
+		name, err := vfs.ReadLink(l.v.store.Place.FD, claim)
+		n, ok := store.EpochNamed(strings.TrimSuffix(name, withFiles))
 		if err != nil || !ok {
 			return 0
 		}
@@ -188,7 +190,7 @@ func (l *lateWrites) cure(playbacks []string) (to job.Epoch) {
 			to = n
 		}
 	}
-	if slices.ContainsFunc(l.did.epochs, func(n job.Epoch) bool { return n > to && !l.v.store.has(n) }) {
+	if slices.ContainsFunc(l.did.epochs, func(n job.Epoch) bool { return n > to && !l.v.store.Has(n) }) {
 		return 0
 	}
 	return to
@@ -202,7 +204,7 @@ func (l *lateWrites) report(o job.Overrun) error {
 		case err != nil:
 			return err
 		case len(text) <= overrunMax || o.Dir == "":
-			return l.v.store.withRoom(func() error { return l.v.store.disk.symlink(string(text), l.v.store.place.fd, overrun+rand.Text()) })
+			return l.v.store.WithRoom(func() error { return l.v.store.Disk.Symlink(string(text), l.v.store.Place.FD, overrun+rand.Text()) })
 		case len(o.Files) > 0:
 			o.Files = o.Files[:len(o.Files)-1]
 		default:
@@ -225,10 +227,10 @@ func (j *Journal) Overruns() (all []job.Overrun, err error) {
 }
 
 func (l *lateWrites) overruns() (all []job.Overrun, err error) {
-	names, err := l.v.store.links(overrun)
+	names, err := l.v.store.Links(overrun)
 	for _, name := range names {
-		text, err := readLink(l.v.store.place.fd, name)
-		if vanished(err) {
+		text, err := vfs.ReadLink(l.v.store.Place.FD, name)
+		if vfs.Vanished(err) {
 			continue
 		}
 		var o job.Overrun
@@ -236,10 +238,10 @@ func (l *lateWrites) overruns() (all []job.Overrun, err error) {
 			err = json.Unmarshal([]byte(text), &o)
 		}
 		if err != nil {
-			return all, fmt.Errorf("%s/%s: %w", l.v.store.place.path, name, err)
+			return all, fmt.Errorf("%s/%s: %w", l.v.store.Place.Path, name, err)
 		}
 		if o.ID = name; o.Dir == "" {
-			o.Dir = l.v.store.dirs()[0]
+			o.Dir = l.v.store.Dirs()[0]
 		}
 		all = append(all, o)
 	}
@@ -250,7 +252,7 @@ func (l *lateWrites) overruns() (all []job.Overrun, err error) {
 func (l *lateWrites) undone(before []job.Overrun, to job.Epoch) {
 	for _, o := range before {
 		if o.Epoch > 0 && to <= o.Epoch {
-			_ = l.v.store.disk.unlink(l.v.store.place.fd, o.ID) // else it is found again, and the user is warned
+			_ = l.v.store.Disk.Unlink(l.v.store.Place.FD, o.ID) // else it is found again, and the user is warned
 		}
 	}
 }

@@ -8,12 +8,12 @@ func (j *Journal) Pending(to job.Epoch, name string) bool {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
 	for _, v := range j.volumes {
-		all, err := v.store.epochs()
+		all, err := v.store.Epochs()
 		if err != nil {
 			return true
 		}
 		for _, n := range all {
-			if n >= to && v.store.has(to) && j.rollbackOf(v).touched(n, name) {
+			if n >= to && v.store.Has(to) && j.rollbackOf(v).touched(n, name) {
 				return true
 			}
 		}

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 func TestPermissionsSetByOthersStay(t *testing.T) {
@@ -32,7 +34,7 @@ func TestPermissionsSetByOthersStay(t *testing.T) {
 				t.Errorf("%s rollback: %s has %d bytes and mode %v, want %v", claim, name, st.Size(), st.Mode(), want)
 			}
 		}
-		if x, err := readXattrs(r.dir + "/private"); tagged && string(x["user.tag"]) != "keep" {
+		if x, err := vfs.ReadXattrs(r.dir + "/private"); tagged && string(x["user.tag"]) != "keep" {
 			t.Errorf("%s rollback: attributes %q, %v", claim, x, err)
 		}
 	}

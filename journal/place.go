@@ -9,12 +9,14 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 	"github.com/lampause/lampause/journal/quota"
 )
 
 // PlacePrefix begins the name of every directory that holds journals. What a program has
 // open in there is a file that it removed.
-const PlacePrefix = placePrefix
+const PlacePrefix = store.PlacePrefix
 
 // cover finds the volumes of the directories, and a place in each.
 func (j *Journal) cover() error {
@@ -25,7 +27,7 @@ func (j *Journal) cover() error {
 	}
 	for _, v := range j.volumes {
 		if err := errors.Join(v.share(), v.activate(j.cfg.Alone, &j.switches)); err != nil {
-			return fmt.Errorf("journal: %s: %w", v.store.roots[0].path, err)
+			return fmt.Errorf("journal: %s: %w", v.store.Roots[0].Path, err)
 		}
 		v.shared = append(v.shared, v.untried()...)
 	}
@@ -38,28 +40,28 @@ func (j *Journal) coverDir(name string) error {
 	if err != nil {
 		return err
 	}
-	err = tellsApart(r)
-	logOnly := errors.Is(err, errOverlay) && (j.cfg.LogOverlays || j.env.found)
-	inside := func(o folder) bool { return o.mount == r.mount && below(r.path, o.path) }
-	if err != nil && !logOnly || slices.ContainsFunc(j.volumes, func(v *volume) bool { return slices.ContainsFunc(v.store.roots, inside) }) {
-		if r.close(); logOnly {
+	err = vfs.TellsApart(r)
+	logOnly := errors.Is(err, vfs.ErrOverlay) && (j.cfg.LogOverlays || j.env.Found)
+	inside := func(o vfs.Dir) bool { return o.Mount == r.Mount && vfs.Below(r.Path, o.Path) }
+	if err != nil && !logOnly || slices.ContainsFunc(j.volumes, func(v *volume) bool { return slices.ContainsFunc(v.store.Roots, inside) }) {
+		if r.Close(); logOnly {
 			return nil
 		}
 		return err
 	}
-	i := slices.IndexFunc(j.volumes, func(v *volume) bool { return v.store.joins(r) })
+	i := slices.IndexFunc(j.volumes, func(v *volume) bool { return v.store.Joins(r) })
 	if i < 0 {
 		i = len(j.volumes)
-		j.addVolume(j.newVolume(r.mount))
+		j.addVolume(j.newVolume(r.Mount))
 	}
 	v := j.volumes[i]
-	if v.store.roots, v.store.logOnly = append(v.store.roots, r), logOnly; logOnly {
+	if v.store.Roots, v.store.LogOnly = append(v.store.Roots, r), logOnly; logOnly {
 		v.shared = append(v.shared, fmt.Sprintf("files in %s are rolled back only as far as files outside of the job's directories: %v", name, err))
 	}
-	if len(v.store.roots) > 1 {
+	if len(v.store.Roots) > 1 {
 		return nil
 	}
-	if err := v.store.settle(j.stores); err != nil {
+	if err := v.store.Settle(j.stores); err != nil {
 		return fmt.Errorf("no place for a journal: %w", err)
 	}
 	return nil
@@ -67,18 +69,18 @@ func (j *Journal) coverDir(name string) error {
 
 // activate makes a furnished volume ready for calls. alone is Config.Alone, and switches is as in gate.Config.
 func (v *volume) activate(alone bool, switches *atomic.Uint64) error {
-	f, err := look(v.store.place.fd, "") // its owner is the user that the file server maps us to
+	f, err := vfs.Look(v.store.Place.FD, "") // its owner is the user that the file server maps us to
 	if err != nil {
 		return err
 	}
-	if v.late.did.claims, err = v.store.links(claimed); err != nil {
+	if v.late.did.claims, err = v.store.Links(claimed); err != nil {
 		return err
 	}
-	counted := v.store.place
-	if len(v.store.roots) > 0 {
-		counted = v.store.roots[0]
+	counted := v.store.Place
+	if len(v.store.Roots) > 0 {
+		counted = v.store.Roots[0]
 	}
-	v.store.space.quota = quota.New(counted.fd, mountOf(v.store.mount), f.st.Uid, f.st.Gid)
+	v.store.Space.Quota = quota.New(counted.FD, mountOf(v.store.Mount), f.Stat.Uid, f.Stat.Gid)
 	v.openGate(alone, switches)
 	return nil
 }
@@ -91,22 +93,22 @@ func (v *volume) close() {
 	v.forget()
 	v.events.Close()
 	v.written.close()
-	v.store.release()
+	v.store.Close()
 	v.events = nil
 }
 
 // share publishes which directories are covered, and finds other jobs that cover them.
 func (v *volume) share() error {
-	for _, r := range v.store.roots {
-		if err := v.store.publishRoot(r.path, string(r.id)); err != nil {
+	for _, r := range v.store.Roots {
+		if err := v.store.PublishRoot(r.Path, string(r.ID)); err != nil {
 			return err
 		}
-		for _, dir := range []string{path.Dir(r.path), r.path} {
+		for _, dir := range []string{path.Dir(r.Path), r.Path} {
 			all, _ := os.ReadDir(dir)
 			for _, d := range all {
 				place := path.Join(dir, d.Name())
-				if strings.HasPrefix(d.Name(), PlacePrefix) && place != v.store.place.path && alsoCovers(place, r.path) {
-					v.shared = append(v.shared, fmt.Sprintf("%s is also the directory of another job: a file that both write to cannot be rolled back", r.path))
+				if strings.HasPrefix(d.Name(), PlacePrefix) && place != v.store.Place.Path && store.AlsoCovers(place, r.Path) {
+					v.shared = append(v.shared, fmt.Sprintf("%s is also the directory of another job: a file that both write to cannot be rolled back", r.Path))
 				}
 			}
 		}

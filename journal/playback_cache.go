@@ -6,33 +6,34 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // outdate makes other nodes forget the names in a directory that was played back. They do so when they
 // see that the directory has changed, and they see that when they look up its own name. So it is
 // enough that every directory on the way changes, and that the nodes look at the top.
-func (p *player) outdate(d folder) {
-	if !p.e.v.remote {
+func (p *player) outdate(d vfs.Dir) {
+	if !p.e.Volume.Remote {
 		return
 	}
-	if _, top := p.index.tops[d.id]; top {
-		p.recheck(d.path)
+	if _, top := p.index.Tops[d.ID]; top {
+		p.recheck(d.Path)
 	}
-	st, err := fresh(d.fd, "")
+	st, err := vfs.StatFresh(d.FD, "")
 	if err == nil {
 		same := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, {Sec: st.Mtime.Sec, Nsec: int64(st.Mtime.Nsec)}}
-		err = p.disk.do("utimes", func() error { return unix.UtimesNanoAt(unix.AT_FDCWD, procfs.OwnFD(d.fd), same, 0) })
+		err = p.disk.Do("utimes", func() error { return unix.UtimesNanoAt(unix.AT_FDCWD, procfs.OwnFD(d.FD), same, 0) })
 	}
-	if err != nil && !p.changed[d.id] { // only its owner may
-		for name := range p.index.names[d.id] {
-			p.recheck(path.Join(d.path, name))
+	if err != nil && !p.changed[d.ID] { // only its owner may
+		for name := range p.index.Names[d.ID] {
+			p.recheck(path.Join(d.Path, name))
 		}
 	}
 }
 
 // recheck has all nodes look a path up before their programs go on.
 func (p *player) recheck(name string) {
-	if err := p.e.v.recheck(name); err != nil {
+	if err := p.e.Volume.Recheck(name); err != nil {
 		p.note("%v", err)
 	}
 }

@@ -13,12 +13,14 @@ import (
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/access"
 	"github.com/lampause/lampause/journal/internal/planner"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // conflict is evidence that somebody else has changed a file of the job.
 type conflict struct {
 	job.Conflict
-	id      fileID // of the file that was changed or removed, or that has taken the name
+	id      vfs.ID // of the file that was changed or removed, or that has taken the name
 	written bool   // the job has changed it since the epoch, too
 	stopped bool   // it may have happened after the job had stopped
 }
@@ -27,9 +29,9 @@ type conflict struct {
 func (c conflict) facts() planner.File {
 	f := planner.File{Written: c.written, Others: filever.Changed, Stopped: c.stopped}
 	switch c.What {
-	case wasAppended:
+	case planner.WasAppended:
 		f.Others = filever.Appended
-	case wasRemoved:
+	case planner.WasRemoved:
 		f.Others = filever.Gone
 	}
 	return f
@@ -44,7 +46,7 @@ func (r rollback) conflicts(ctx context.Context, to job.Epoch) (all []job.Confli
 	found := s.conflicts()
 	s.close()
 	for _, c := range found {
-		if c.facts().Refuses() && !r.v.isPlaying() {
+		if c.facts().Refuses() && !r.v.IsPlaying() {
 			all = append(all, c.Conflict)
 		}
 	}
@@ -53,55 +55,55 @@ func (r rollback) conflicts(ctx context.Context, to job.Epoch) (all []job.Confli
 
 // conflicts gathers all evidence of other writers, ordered by path.
 func (s *survey) conflicts() []conflict {
-	found := map[fileID]conflict{}
-	add := func(id fileID, path, what string, written bool) {
+	found := map[vfs.ID]conflict{}
+	add := func(id vfs.ID, path, what string, written bool) {
 		found[id] = conflict{Conflict: job.Conflict{Path: path, What: what}, id: id, written: written}
 	}
 	for i, l := range s.layers {
 		for id, path := range l.shared {
 			if _, here := s.present[id]; !here && s.history(id).shared {
-				add(id, path, wasChanged, true)
+				add(id, path, planner.WasChanged, true)
 			}
 		}
 		for id, hold := range l.holdings {
 			if s.changedUnwritten(i, id) {
-				found[id] = conflict{job.Conflict{Path: hold.path, What: wasChanged}, id, i > 0 && s.history(id).written, true}
+				found[id] = conflict{job.Conflict{Path: hold.Path, What: planner.WasChanged}, id, i > 0 && s.history(id).written, true}
 			}
 		}
 	}
-	neighbours := sync.OnceValue(s.v.neighbours.journals)
+	neighbours := sync.OnceValue(s.v.Neighbours.Journals)
 	for id, f := range s.present {
 		switch h := s.history(id); {
-		case !s.v.covers(f.path), h.old && h.before == f.stamp():
+		case !s.v.Covers(f.path), h.old && h.before == f.Stamp():
 		case !h.old && !h.written:
 			// A node may have died between an open and its record; and what replaced a file that was
 			// given up outlives a playback.
-			if f.st.Size > 0 && isEmpty(s.v.place.fd, gone) {
-				add(id, f.path, wasReplaced, true)
+			if f.Stat.Size > 0 && vfs.IsEmpty(s.v.Place.FD, store.Gone) {
+				add(id, f.path, planner.WasReplaced, true)
 			}
-		case h.shared, h.closed() && s.v.differ(h.last.Left, f.stamp()), s.rewritten(f, h), s.outlived(f):
-			add(id, f.path, wasChanged, h.written)
+		case h.shared, h.closed() && s.v.Differ(h.last.Left, f.Stamp()), s.rewritten(f, h), s.outlived(f):
+			add(id, f.path, planner.WasChanged, h.written)
 			if c := found[id]; h.inPlace && !h.written { // the job would go on to write into it
 				c.stopped = true
 				found[id] = c
 			}
-		case h.last.State != access.Own && s.v.neighbours.wrote(neighbours(), id, h.before.Size):
-			add(id, f.path, wasChanged, h.written)
+		case h.last.State != access.Own && s.v.Neighbours.Wrote(neighbours(), id, h.before.Size):
+			add(id, f.path, planner.WasChanged, h.written)
 		}
 	}
 	for _, f := range s.kept() {
-		if h := s.history(f.id); h.written && (h.closed() && s.v.differ(h.last.Left, f.stamp()) || s.rewritten(f, h)) {
-			first := slices.IndexFunc(s.layers, func(l *layer) bool { return l.index.inodes[f.id].mode != 0 })
-			add(f.id, s.layers[first].index.pathOf(f.id), wasChanged, true)
+		if h := s.history(f.ID); h.written && (h.closed() && s.v.Differ(h.last.Left, f.Stamp()) || s.rewritten(f, h)) {
+			first := slices.IndexFunc(s.layers, func(l *layer) bool { return l.index.Inodes[f.ID].Mode != 0 })
+			add(f.ID, s.layers[first].index.PathOf(f.ID), planner.WasChanged, true)
 		}
 	}
 	for id, path := range s.missing() {
-		add(id, path, wasRemoved, true)
+		add(id, path, planner.WasRemoved, true)
 	}
 	s.compareWithStop(found)
 	// A restart may exempt files that have records. One that is gone needs no protection either.
-	maps.DeleteFunc(found, func(_ fileID, c conflict) bool {
-		return c.What == wasRemoved && job.Exempt(c.Path, s.v.exempt) || s.v.isCache(c.Path)
+	maps.DeleteFunc(found, func(_ vfs.ID, c conflict) bool {
+		return c.What == planner.WasRemoved && job.Exempt(c.Path, s.v.Exempt) || s.v.IsCache(c.Path)
 	})
 	return slices.SortedFunc(maps.Values(found), func(a, b conflict) int {
 		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(b.What, a.What))
@@ -110,40 +112,40 @@ func (s *survey) conflicts() []conflict {
 
 // changedUnwritten reports whether a file has changed that the job had open for update at the epoch of layer i,
 // and has not written since.
-func (s *survey) changedUnwritten(i int, id fileID) bool {
+func (s *survey) changedUnwritten(i int, id vfs.ID) bool {
 	hold := s.layers[i].holdings[id]
 	for n, l := range s.layers {
 		// Where several nodes wrote it before, one of them may have missed that epoch.
-		if _, noted := l.index.inodes[id]; hold.path == "" || n >= i && noted || n < i && l.accesses[id].State == access.Unknown {
+		if _, noted := l.index.Inodes[id]; hold.Path == "" || n >= i && noted || n < i && l.accesses[id].State == access.Unknown {
 			return false
 		}
 	}
-	f, err := s.v.lookFresh(unix.AT_FDCWD, hold.path)
-	return err == nil && f.id == id && s.v.differ(hold.stamp, s.asLeft(f).stamp())
+	f, err := s.v.LookFresh(unix.AT_FDCWD, hold.Path)
+	return err == nil && f.ID == id && s.v.Differ(hold.Stamp, s.asLeft(f).Stamp())
 }
 
 // compareWithStop adds what has happened since the job stopped.
-func (s *survey) compareWithStop(found map[fileID]conflict) {
+func (s *survey) compareWithStop(found map[vfs.ID]conflict) {
 	for _, was := range s.stop.Files {
 		now, what := was.compare(s.v)
-		if what == "" || what == wasRemoved && s.imaged[string(was.Path)] {
+		if what == "" || what == planner.WasRemoved && s.imaged[string(was.Path)] {
 			continue
 		}
 		h := s.history(was.ID)
-		_, touched := s.present[now.id]
-		c := conflict{Conflict: job.Conflict{Path: string(was.Path), What: what}, id: now.id, stopped: true}
+		_, touched := s.present[now.ID]
+		c := conflict{Conflict: job.Conflict{Path: string(was.Path), What: what}, id: now.ID, stopped: true}
 		switch what {
-		case wasRemoved:
+		case planner.WasRemoved:
 			c.id, c.written = was.ID, h.old
 			if !h.old && h.written && s.tracked { // the job creates it again
 				continue
 			}
-		case wasReplaced:
+		case planner.WasReplaced:
 			c.written = touched
 		default:
 			c.written = touched && h.written && (!h.old || h.before != was.Stamp)
 			if h.inPlace { // the job would write over what was added
-				c.What = wasChanged
+				c.What = planner.WasChanged
 			}
 		}
 		found[c.id] = c

@@ -12,27 +12,29 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // savedContents compares files with the copies, blocks and samples in the journal of an epoch, and writes those back.
 type savedContents struct {
-	e        *diskEpoch
-	disk     disk
+	e        *store.Epoch
+	disk     vfs.Disk
 	canceled func() error                     // as context.Context.Err
 	note     func(format string, args ...any) // names a file that stays wrong
 }
 
 // restoreContents puts back what is in a file. A copy may be newer than the blocks.
-func (sc savedContents) restoreContents(d folder, name string, id fileID, a attributes) error {
-	b, err := fresh(sc.e.dir.fd, record(blocks, id))
+func (sc savedContents) restoreContents(d vfs.Dir, name string, id vfs.ID, a store.Attributes) error {
+	b, err := vfs.StatFresh(sc.e.Dir.FD, store.Record(store.Blocks, id))
 	if err == unix.ENOENT || err == nil && b.Size == 0 {
 		return sc.restoreCopy(d, name, id, a)
 	}
 	if err != nil {
 		return err
 	}
-	c, err := sc.e.dir.look(record(contents, id))
-	if err == nil && c.id != nothing {
+	c, err := sc.e.Dir.Look(store.Record(store.Contents, id))
+	if err == nil && c.ID != vfs.Nothing {
 		err = sc.restoreCopy(d, name, id, a)
 	}
 	if err != nil {
@@ -42,8 +44,8 @@ func (sc savedContents) restoreContents(d folder, name string, id fileID, a attr
 }
 
 // restoreCopy writes what differs from the copy into the file, and cuts what was added.
-func (sc savedContents) restoreCopy(d folder, name string, id fileID, a attributes) error {
-	old, err := sc.disk.openToRead(in(sc.e.dir.fd, record(contents, id)))
+func (sc savedContents) restoreCopy(d vfs.Dir, name string, id vfs.ID, a store.Attributes) error {
+	old, err := sc.disk.OpenToRead(vfs.PathIn(sc.e.Dir.FD, store.Record(store.Contents, id)))
 	if err != nil && err != unix.ENOENT {
 		return err
 	}
@@ -51,10 +53,10 @@ func (sc savedContents) restoreCopy(d folder, name string, id fileID, a attribut
 		defer func() { _ = old.Close() }()
 	}
 	var st unix.Stat_t
-	if err := unix.Fstatat(d.fd, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+	if err := unix.Fstatat(d.FD, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		return err
 	}
-	if old == nil && st.Size == a.size {
+	if old == nil && st.Size == a.Size {
 		return nil
 	}
 	f, err := sc.openToChange(d, name, st.Mode)
@@ -63,31 +65,31 @@ func (sc savedContents) restoreCopy(d folder, name string, id fileID, a attribut
 	}
 	defer func() { _ = f.Close() }()
 	if old == nil {
-		if st.Size < a.size {
-			sc.note("%s is shorter than it was", path.Join(d.path, name))
+		if st.Size < a.Size {
+			sc.note("%s is shorter than it was", path.Join(d.Path, name))
 			return nil
 		}
-		return sc.disk.do("truncate", func() error { return f.Truncate(a.size) })
+		return sc.disk.Do("truncate", func() error { return f.Truncate(a.Size) })
 	}
-	sc.e.v.forgetContents(f)
-	sc.e.v.forgetContents(old)
-	return sc.disk.do("write", func() error {
+	sc.e.Volume.ForgetContents(f)
+	sc.e.Volume.ForgetContents(old)
+	return sc.disk.Do("write", func() error {
 		if unix.IoctlFileClone(int(f.Fd()), int(old.Fd())) != nil {
-			if err := copyDiffering(f, old, a.size); err != nil {
+			if err := vfs.CopyDiffering(f, old, a.Size); err != nil {
 				return err
 			}
 		}
-		return f.Truncate(a.size)
+		return f.Truncate(a.Size)
 	})
 }
 
-func (sc savedContents) openToChange(d folder, name string, mode uint32) (*os.File, error) {
+func (sc savedContents) openToChange(d vfs.Dir, name string, mode uint32) (*os.File, error) {
 	open := func() (int, error) {
-		return unix.Openat(d.fd, name, unix.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
+		return unix.Openat(d.FD, name, unix.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	}
 	fd, err := open()
 	if err == unix.EACCES {
-		if err := sc.disk.chmod(d.fd, name, mode&0o7777|0o600); err != nil { // restore sets it right
+		if err := sc.disk.Chmod(d.FD, name, mode&0o7777|0o600); err != nil { // restore sets it right
 			return nil, err
 		}
 		fd, err = open()
@@ -99,14 +101,14 @@ func (sc savedContents) openToChange(d folder, name string, mode uint32) (*os.Fi
 }
 
 // restoreBlocks writes the blocks that were kept into a file, and gives it its length.
-func (sc savedContents) restoreBlocks(d folder, name string, id fileID, a attributes) error {
-	from, err := sc.disk.openToRead(in(sc.e.dir.fd, record(blocks, id)))
+func (sc savedContents) restoreBlocks(d vfs.Dir, name string, id vfs.ID, a store.Attributes) error {
+	from, err := sc.disk.OpenToRead(vfs.PathIn(sc.e.Dir.FD, store.Record(store.Blocks, id)))
 	if err != nil {
 		return err
 	}
 	defer func() { _ = from.Close() }()
 	var st unix.Stat_t
-	if err := unix.Fstatat(d.fd, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+	if err := unix.Fstatat(d.FD, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		return err
 	}
 	f, err := sc.openToChange(d, name, st.Mode)
@@ -114,35 +116,35 @@ func (sc savedContents) restoreBlocks(d folder, name string, id fileID, a attrib
 		return err
 	}
 	defer func() { _ = f.Close() }()
-	sc.e.v.forgetContents(f)
-	sc.e.v.forgetContents(from)
-	old := blockFile{File: from, block: sc.e.v.block}
-	gap, err := sc.putBlocks(f, old, a.size)
+	sc.e.Volume.ForgetContents(f)
+	sc.e.Volume.ForgetContents(from)
+	old := store.BlockFile{File: from, Block: sc.e.Volume.Block}
+	gap, err := sc.putBlocks(f, old, a.Size)
 	if err != nil {
 		return err
 	}
 	if st.Size < gap {
-		sc.note("%s is shorter than it was", path.Join(d.path, name))
+		sc.note("%s is shorter than it was", path.Join(d.Path, name))
 		return nil
 	}
-	if err := sc.disk.truncate(f, a.size); err != nil {
+	if err := sc.disk.Truncate(f, a.Size); err != nil {
 		return err
 	}
-	return sc.e.v.send(f)
+	return sc.e.Volume.Send(f)
 }
 
 // putBlocks writes the kept blocks back, and returns the end of the last block that was not kept.
-func (sc savedContents) putBlocks(to *os.File, old blockFile, size int64) (gap int64, err error) {
-	was, is := make([]byte, old.block), make([]byte, old.block)
-	for i := int64(0); i*old.block < size; {
-		marks, err := old.marks(i, (size-1)/old.block+1)
+func (sc savedContents) putBlocks(to *os.File, old store.BlockFile, size int64) (gap int64, err error) {
+	was, is := make([]byte, old.Block), make([]byte, old.Block)
+	for i := int64(0); i*old.Block < size; {
+		marks, err := old.Marks(i, (size-1)/old.Block+1)
 		if err != nil {
 			return 0, err
 		}
 		for _, m := range marks {
-			at := i * old.block
-			n := min(old.block, size-at)
-			if m == unchanged {
+			at := i * old.Block
+			n := min(old.Block, size-at)
+			if m == store.BlockUnchanged {
 				gap = at + n
 			} else if err := sc.putBlock(to, old, i, m, was[:n], is[:n]); err != nil {
 				return 0, err
@@ -154,55 +156,55 @@ func (sc savedContents) putBlocks(to *os.File, old blockFile, size int64) (gap i
 }
 
 // putBlock writes a block only if it differs, to save disk I/O. was and is are buffers of its length.
-func (sc savedContents) putBlock(to *os.File, old blockFile, i int64, mark byte, was, is []byte) (err error) {
+func (sc savedContents) putBlock(to *os.File, old store.BlockFile, i int64, mark byte, was, is []byte) (err error) {
 	switch clear(was); mark {
-	case copied:
-		_, err = old.ReadAt(was, old.data(i))
-	case zeros:
+	case store.BlockCopied:
+		_, err = old.ReadAt(was, old.Data(i))
+	case store.BlockZeros:
 	default:
-		err = errRecord
+		err = store.ErrRecord
 	}
-	at := i * old.block
-	if err = cmp.Or(err, sc.canceled(), readPadded(to, is, at)); err != nil || bytes.Equal(was, is) {
+	at := i * old.Block
+	if err = cmp.Or(err, sc.canceled(), vfs.ReadPadded(to, is, at)); err != nil || bytes.Equal(was, is) {
 		return err
 	}
-	if mark == zeros {
-		return sc.disk.do("write", func() error { return filesys.ZeroRange(int(to.Fd()), at, at+int64(len(was))) })
+	if mark == store.BlockZeros {
+		return sc.disk.Do("write", func() error { return filesys.ZeroRange(int(to.Fd()), at, at+int64(len(was))) })
 	}
-	return sc.disk.write(to, was, at)
+	return sc.disk.Write(to, was, at)
 }
 
 // compare adds a note if the samples of a file show that it was overwritten.
-func (sc savedContents) compare(d folder, name string, id fileID, a attributes) error {
-	if isSilly(name) || below(d.path, sc.e.v.place.path) {
+func (sc savedContents) compare(d vfs.Dir, name string, id vfs.ID, a store.Attributes) error {
+	if vfs.IsSilly(name) || vfs.Below(d.Path, sc.e.Volume.Place.Path) {
 		return nil // it had no name at the epoch: the journal that gives it one decides
 	}
-	text, err := readLink(sc.e.dir.fd, record(samples, id))
+	text, err := vfs.ReadLink(sc.e.Dir.FD, store.Record(store.Samples, id))
 	if err == unix.ENOENT {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	f, err := sc.disk.openToRead(in(d.fd, name))
+	f, err := sc.disk.OpenToRead(vfs.PathIn(d.FD, name))
 	if err != nil {
 		return err
 	}
 	defer func() { _ = f.Close() }()
-	was, is := strings.Fields(text), strings.Fields(samplesOf(f, a.size, 0))
+	was, is := strings.Fields(text), strings.Fields(store.SamplesOf(f, a.Size, 0))
 	if len(was) != len(is) {
-		return errRecord
+		return store.ErrRecord
 	}
 	if !slices.EqualFunc(was, is, func(a, b string) bool { return a == "-" || a == b }) {
-		sc.note("%s/%s stays as it is: it was changed in place, and is too large to be kept", d.path, name)
+		sc.note("%s/%s stays as it is: it was changed in place, and is too large to be kept", d.Path, name)
 	} else if strings.Trim(text, "- ") == "" {
-		sc.note("%s/%s stays as it is: it could not be read at the checkpoint, and may have been changed in place", d.path, name)
+		sc.note("%s/%s stays as it is: it could not be read at the checkpoint, and may have been changed in place", d.Path, name)
 	}
 	return nil
 }
 
 // discarded returns the parts of a file that restoreContents will overwrite or cut off.
-func (sc savedContents) discarded(name string, id fileID, size int64) (parts []aside.Range, err error) {
+func (sc savedContents) discarded(name string, id vfs.ID, size int64) (parts []aside.Range, err error) {
 	var st unix.Stat_t
 	if err := unix.Stat(name, &st); err != nil {
 		return nil, err
@@ -215,7 +217,7 @@ func (sc savedContents) discarded(name string, id fileID, size int64) (parts []a
 		}
 	}
 	common := min(size, st.Size)
-	switch copied, inBlocks := sc.e.has(record(contents, id)), sc.e.hasBlocks(id); {
+	switch copied, inBlocks := sc.e.Has(store.Record(store.Contents, id)), sc.e.HasBlocks(id); {
 	case copied && inBlocks:
 		add(0, common)
 	case copied:
@@ -233,15 +235,15 @@ func (sc savedContents) discarded(name string, id fileID, size int64) (parts []a
 }
 
 // differing calls add for the parts of a file that are not as in its copy.
-func (sc savedContents) differing(name string, id fileID, size int64, add func(at, end int64)) error {
+func (sc savedContents) differing(name string, id vfs.ID, size int64, add func(at, end int64)) error {
 	var both [2]*os.File
-	for i, name := range []string{name, in(sc.e.dir.fd, record(contents, id))} {
-		f, err := sc.disk.openToRead(name)
+	for i, name := range []string{name, vfs.PathIn(sc.e.Dir.FD, store.Record(store.Contents, id))} {
+		f, err := sc.disk.OpenToRead(name)
 		if err != nil {
 			return err
 		}
 		defer f.Close()
-		sc.e.v.forgetContents(f)
+		sc.e.Volume.ForgetContents(f)
 		both[i] = f
 	}
 	step := min(size, 64<<10)
@@ -249,7 +251,7 @@ func (sc savedContents) differing(name string, id fileID, size int64, add func(a
 	return filesys.EachExtent(int(both[0].Fd()), 0, size, func(at, end int64) error {
 		for ; at < end; at += step {
 			n := min(step, end-at)
-			if err := cmp.Or(sc.canceled(), readPadded(both[0], is[:n], at), readPadded(both[1], was[:n], at)); err != nil {
+			if err := cmp.Or(sc.canceled(), vfs.ReadPadded(both[0], is[:n], at), vfs.ReadPadded(both[1], was[:n], at)); err != nil {
 				return err
 			}
 			if !bytes.Equal(is[:n], was[:n]) {
@@ -261,22 +263,22 @@ func (sc savedContents) differing(name string, id fileID, size int64, add func(a
 }
 
 // keptBlocks calls add for the blocks of a file that the job has written to.
-func (sc savedContents) keptBlocks(id fileID, size int64, add func(at, end int64)) error {
-	f, err := sc.disk.openToRead(in(sc.e.dir.fd, record(blocks, id)))
+func (sc savedContents) keptBlocks(id vfs.ID, size int64, add func(at, end int64)) error {
+	f, err := sc.disk.OpenToRead(vfs.PathIn(sc.e.Dir.FD, store.Record(store.Blocks, id)))
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	sc.e.v.forgetContents(f)
-	s := blockFile{File: f, block: sc.e.v.block}
-	for i := int64(0); i*s.block < size; {
-		marks, err := s.marks(i, (size-1)/s.block+1)
+	sc.e.Volume.ForgetContents(f)
+	s := store.BlockFile{File: f, Block: sc.e.Volume.Block}
+	for i := int64(0); i*s.Block < size; {
+		marks, err := s.Marks(i, (size-1)/s.Block+1)
 		if err != nil {
 			return err
 		}
 		for _, m := range marks {
-			if i++; m != unchanged {
-				add((i-1)*s.block, min(i*s.block, size))
+			if i++; m != store.BlockUnchanged {
+				add((i-1)*s.Block, min(i*s.Block, size))
 			}
 		}
 	}

@@ -8,37 +8,39 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
-// claimDeparted is claimNames for the directories that are still outside at a playback. It reports whether there are any.
+// claimDeparted is ClaimNames for the directories that are still outside at a playback. It reports whether there are any.
 func claimDeparted(p *player) (found bool, err error) {
-	err = p.eachTop(func(d folder) error {
-		if p.e.v.inRoots(d.path) || slices.Contains(p.e.v.followed, d.path) {
+	err = p.eachTop(func(d vfs.Dir) error {
+		if p.e.Volume.InRoots(d.Path) || slices.Contains(p.e.Volume.Followed, d.Path) {
 			return nil
 		}
-		for name, was := range p.index.names[d.id] {
-			s := &dirEntry{dir: d, name: name}
-			if s.find() != nil || s.file.id == was || !s.file.is(unix.S_IFDIR) || !p.e.hasMark(s.file.id, departed) {
+		for name, was := range p.index.Names[d.ID] {
+			s := &vfs.Entry{Dir: d, Name: name}
+			if s.Find() != nil || s.File.ID == was || !s.File.Is(unix.S_IFDIR) || !p.e.HasMark(s.File.ID, store.Departed) {
 				continue
 			}
 			found = true
-			err := p.e.v.withRoom(func() error { return p.e.claimNames(s, false) })
-			if err = p.spare(err, "what the job has added to %s stays", s.path()); err != nil {
+			err := p.e.Volume.WithRoom(func() error { return p.e.ClaimNames(s, false) })
+			if err = p.spare(err, "what the job has added to %s stays", s.Path()); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	return found, errors.Join(err, p.e.table.Commit())
+	return found, errors.Join(err, p.e.Table.Commit())
 }
 
 // setAsideTree takes the regular files out of what playback has moved into the journal and cannot put back. last is the
 // path that the user knows.
-func setAsideTree(p *player, s *dirEntry, last string) error {
-	if !s.file.is(unix.S_IFREG) {
-		return eachEntry(s, func(entry dirEntry) error { return setAsideTree(p, &entry, path.Join(last, entry.name)) })
+func setAsideTree(p *player, s *vfs.Entry, last string) error {
+	if !s.File.Is(unix.S_IFREG) {
+		return vfs.EachEntry(s, func(entry vfs.Entry) error { return setAsideTree(p, &entry, path.Join(last, entry.Name)) })
 	}
 	return p.plan.apply(aside.Change{ // one with other names may be in use, so it is copied
-		Path: last, File: in(s.dir.fd, s.name), Removes: s.file.last(), Do: func() error { return p.disk.unlink(s.dir.fd, s.name) },
+		Path: last, File: vfs.PathIn(s.Dir.FD, s.Name), Removes: s.File.Last(), Do: func() error { return p.disk.Unlink(s.Dir.FD, s.Name) },
 	})
 }

@@ -13,56 +13,58 @@ import (
 
 	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // fill puts files back under their names and restores them.
-func (p *player) fill(d folder) error {
-	for _, name := range slices.Sorted(maps.Keys(p.index.names[d.id])) {
+func (p *player) fill(d vfs.Dir) error {
+	for _, name := range slices.Sorted(maps.Keys(p.index.Names[d.ID])) {
 		if err := p.ctx.Err(); err != nil {
 			return err
 		}
-		want := p.index.names[d.id][name]
-		if want == nothing {
+		want := p.index.Names[d.ID][name]
+		if want == vfs.Nothing {
 			continue
 		}
-		if err := p.spare(p.fillName(d, name, want), "%s/%s could not be put back", d.path, name); err != nil {
-			return fmt.Errorf("%s/%s: %w", d.path, name, err)
+		if err := p.spare(p.fillName(d, name, want), "%s/%s could not be put back", d.Path, name); err != nil {
+			return fmt.Errorf("%s/%s: %w", d.Path, name, err)
 		}
 	}
 	p.outdate(d)
-	if _, top := p.index.tops[d.id]; top && p.e.v.covers(d.path) && !p.ready[d.id] {
-		p.ready[d.id] = true
-		return p.restore(p.e.v.at(unix.AT_FDCWD), d.path, d.id)
+	if _, top := p.index.Tops[d.ID]; top && p.e.Volume.Covers(d.Path) && !p.ready[d.ID] {
+		p.ready[d.ID] = true
+		return p.restore(p.e.Volume.At(unix.AT_FDCWD), d.Path, d.ID)
 	}
 	return nil
 }
 
-func (p *player) fillName(d folder, name string, want fileID) error {
-	f, err := d.look(name)
+func (p *player) fillName(d vfs.Dir, name string, want vfs.ID) error {
+	f, err := d.Look(name)
 	if err != nil {
 		return err
 	}
-	if want = p.index.now(want); f.id == nothing {
+	if want = p.index.Now(want); f.ID == vfs.Nothing {
 		if want, err = p.put(d, name, want); err == unix.ENOENT {
-			if at := path.Join(d.path, name); !p.e.has(record(losses, want)) && !job.Exempt(at, p.e.v.exempt) && !p.e.v.isCache(at) {
-				p.note("%s/%s is gone for good", d.path, name)
+			if at := path.Join(d.Path, name); !p.e.Has(store.Record(store.Losses, want)) && !job.Exempt(at, p.e.Volume.Exempt) && !p.e.Volume.IsCache(at) {
+				p.note("%s/%s is gone for good", d.Path, name)
 			}
 			return nil
 		} else if err != nil {
 			return err
 		}
-		p.changed[d.id] = true
-	} else if f.id != want {
+		p.changed[d.ID] = true
+	} else if f.ID != want {
 		lost, err := p.isGone(want)
-		if !lost && !p.leaves(f.id) && !p.e.hasMark(want, expendable) {
-			p.note("%s/%s is of somebody else, and stays", d.path, name)
+		if !lost && !p.leaves(f.ID) && !p.e.HasMark(want, store.Expendable) {
+			p.note("%s/%s is of somebody else, and stays", d.Path, name)
 		}
 		return err
 	}
 	if p.ready[want] {
 		return nil
 	}
-	if p.index.inodes[want].is(unix.S_IFDIR) {
+	if p.index.Inodes[want].Is(unix.S_IFDIR) {
 		if err := p.within(d, name, p.fill); err != nil {
 			return err
 		}
@@ -81,114 +83,114 @@ func (p *player) inform(format string, args ...any) {
 }
 
 // put gives a file its name back. A file that is gone is recreated, with a new ID.
-func (p *player) put(d folder, name string, id fileID) (fileID, error) {
-	f, err := p.e.dir.look(record(files, id))
-	if err == nil && f.id == nothing {
+func (p *player) put(d vfs.Dir, name string, id vfs.ID) (vfs.ID, error) {
+	f, err := p.e.Dir.Look(store.Record(store.Files, id))
+	if err == nil && f.ID == vfs.Nothing {
 		if id, err = p.make(id); err == nil {
-			f, err = p.e.dir.look(record(files, id))
+			f, err = p.e.Dir.Look(store.Record(store.Files, id))
 		}
 	}
 	if err != nil {
 		return id, err
 	}
-	if p.lacks[id] > 1 && !f.is(unix.S_IFDIR) {
+	if p.lacks[id] > 1 && !f.Is(unix.S_IFDIR) {
 		p.lacks[id]--
-		return id, p.disk.link(p.e.dir.fd, record(files, id), d.fd, name)
+		return id, p.disk.Link(p.e.Dir.FD, store.Record(store.Files, id), d.FD, name)
 	}
-	return id, p.disk.moveDir(p.e.dir.fd, record(files, id), f, d.fd, name)
+	return id, p.disk.MoveDir(p.e.Dir.FD, store.Record(store.Files, id), f, d.FD, name)
 }
 
 // restore restores everything about a file except its names.
-func (p *player) restore(d folder, name string, id fileID) error {
-	a, known := p.index.inodes[id]
+func (p *player) restore(d vfs.Dir, name string, id vfs.ID) error {
+	a, known := p.index.Inodes[id]
 	if !known || p.leaves(id) { // not known: the disk had no room for the record
 		return nil
 	}
-	p.restored[id] = path.Join(d.path, name)
-	if p.e.v.remote {
-		_, _ = fresh(d.fd, name)
+	p.restored[id] = path.Join(d.Path, name)
+	if p.e.Volume.Remote {
+		_, _ = vfs.StatFresh(d.FD, name)
 	}
-	if a.is(unix.S_IFREG) {
+	if a.Is(unix.S_IFREG) {
 		err := p.rollBackContents(d, name, id, a)
 		if err == nil {
 			err = p.saved.compare(d, name, id, a)
 		}
-		if err = p.spare(err, "what is in %s stays as it is", path.Join(d.path, name)); err != nil {
+		if err = p.spare(err, "what is in %s stays as it is", path.Join(d.Path, name)); err != nil {
 			return fmt.Errorf("contents: %w", err)
 		}
 	}
 	for _, step := range []struct {
 		what string
-		do   func(d folder, name string, id fileID, a attributes) error
+		do   func(d vfs.Dir, name string, id vfs.ID, a store.Attributes) error
 	}{{"owner", p.restoreOwner}, {"extended attributes", p.restoreXattrs}, {"mode", p.restoreMode}, {"time of change", p.restoreTime}} {
 		err := step.do(d, name, id, a)
 		if errors.Is(err, errGroup) || err != nil && step.what == "extended attributes" { // else the mode opens it to others
-			a.mode = unmapped.ForAnyGroup(a.mode)
+			a.Mode = unmapped.ForAnyGroup(a.Mode)
 		}
 		if errors.Is(err, unix.EPERM) && step.what == "time of change" { // times differ between any two runs
-			p.inform("%s keeps its %s: %v", path.Join(d.path, name), step.what, err)
-		} else if err = p.spare(err, "%s keeps its %s", path.Join(d.path, name), step.what); err != nil {
+			p.inform("%s keeps its %s: %v", path.Join(d.Path, name), step.what, err)
+		} else if err = p.spare(err, "%s keeps its %s", path.Join(d.Path, name), step.what); err != nil {
 			return fmt.Errorf("%s: %w", step.what, err)
 		}
 	}
 	return nil
 }
 
-func (p *player) restoreOwner(d folder, name string, _ fileID, a attributes) error {
+func (p *player) restoreOwner(d vfs.Dir, name string, _ vfs.ID, a store.Attributes) error {
 	var st unix.Stat_t
-	if err := unix.Fstatat(d.fd, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil || st.Uid == a.uid && st.Gid == a.gid {
+	if err := unix.Fstatat(d.FD, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil || st.Uid == a.UID && st.Gid == a.GID {
 		return err
 	}
-	return p.disk.do("chown", func() error { return setOwner(in(d.fd, name), &st, a.uid, a.gid) })
+	return p.disk.Do("chown", func() error { return setOwner(vfs.PathIn(d.FD, name), &st, a.UID, a.GID) })
 }
 
-func (p *player) restoreMode(d folder, name string, _ fileID, a attributes) error {
+func (p *player) restoreMode(d vfs.Dir, name string, _ vfs.ID, a store.Attributes) error {
 	var st unix.Stat_t
-	if err := unix.Fstatat(d.fd, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil || st.Mode == a.mode || a.is(unix.S_IFLNK) {
+	if err := unix.Fstatat(d.FD, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil || st.Mode == a.Mode || a.Is(unix.S_IFLNK) {
 		return err
 	}
-	return p.disk.chmod(d.fd, name, a.mode&0o7777)
+	return p.disk.Chmod(d.FD, name, a.Mode&0o7777)
 }
 
-func (p *player) restoreTime(d folder, name string, _ fileID, a attributes) error {
+func (p *player) restoreTime(d vfs.Dir, name string, _ vfs.ID, a store.Attributes) error {
 	var st unix.Stat_t
-	if err := unix.Fstatat(d.fd, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil || st.Mtim == a.mtime {
+	if err := unix.Fstatat(d.FD, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil || st.Mtim == a.Mtime {
 		return err
 	}
-	if a.is(unix.S_IFDIR) && !p.e.v.inRoots(path.Join(d.path, name)) { // others work there, too
+	if a.Is(unix.S_IFDIR) && !p.e.Volume.InRoots(path.Join(d.Path, name)) { // others work there, too
 		return nil
 	}
-	return p.disk.do("utimes", func() error {
-		return unix.UtimesNanoAt(d.fd, name, []unix.Timespec{{Nsec: unix.UTIME_OMIT}, a.mtime}, unix.AT_SYMLINK_NOFOLLOW)
+	return p.disk.Do("utimes", func() error {
+		return unix.UtimesNanoAt(d.FD, name, []unix.Timespec{{Nsec: unix.UTIME_OMIT}, a.Mtime}, unix.AT_SYMLINK_NOFOLLOW)
 	})
 }
 
-func (p *player) restoreXattrs(d folder, name string, id fileID, a attributes) error {
-	if a.is(unix.S_IFLNK) {
+func (p *player) restoreXattrs(d vfs.Dir, name string, id vfs.ID, a store.Attributes) error {
+	if a.Is(unix.S_IFLNK) {
 		return nil
 	}
-	want, err := p.e.loadXattrs(id, a)
+	want, err := p.e.LoadXattrs(id, a)
 	if err != nil {
 		return err
 	}
-	return p.disk.do("setxattr", func() error { return setXattrs(in(d.fd, name), want) })
+	return p.disk.Do("setxattr", func() error { return vfs.SetXattrs(vfs.PathIn(d.FD, name), want) })
 }
 
 // removeNew removes files newer than the epoch right away, to free disk space. Older files have
 // already been taken out of new directories.
 func (p *player) removeNew() error {
-	all, err := list(p.e.dir.fd, files)
+	all, err := vfs.List(p.e.Dir.FD, store.Files)
 	if err != nil {
 		return err
 	}
 	for _, id := range all {
-		if _, ok := p.index.inodes[fileID(id)]; !ok {
-			if err := p.disk.removeAll(p.e.dir.fd, record(files, fileID(id))); err != nil {
+		if _, ok := p.index.Inodes[vfs.ID(id)]; !ok {
+			if err := p.disk.RemoveAll(p.e.Dir.FD, store.Record(store.Files, vfs.ID(id))); err != nil {
 				return err
 			}
 		}
 	}
-	p.e.v.space.makeRoom()
+	p.e.Volume.Space.MakeRoom()
 	return nil
 }
 

@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // spare turns an error that concerns one file into a note, as a directory may hold files of
@@ -19,7 +21,7 @@ func (p *player) spare(err error, format string, args ...any) error {
 		p.note(format+": %v", append(args, err)...)
 		return nil
 	}
-	if !errors.As(err, &errno) || !slices.Contains(oneFile(), errno) {
+	if !errors.As(err, &errno) || !slices.Contains(vfs.OneFileErrnos(), errno) {
 		return err
 	}
 	p.note(format+": %v", append(args, errno)...)
@@ -28,14 +30,14 @@ func (p *player) spare(err error, format string, args ...any) error {
 
 // takeLeft retries the files that an earlier playback could not put back.
 func (p *player) takeLeft() error {
-	all, err := list(p.e.v.place.fd, left)
+	all, err := vfs.List(p.e.Volume.Place.FD, store.Left)
 	if err == unix.ENOENT {
 		return nil
 	}
-	named := p.index.named()
+	named := p.index.Named()
 	for _, id := range all {
-		if _, ok := p.index.inodes[fileID(id)]; ok && named[fileID(id)] && err == nil {
-			err = p.disk.rename(p.e.v.place.fd, path.Join(left, id), p.e.dir.fd, record(files, fileID(id)), 0)
+		if _, ok := p.index.Inodes[vfs.ID(id)]; ok && named[vfs.ID(id)] && err == nil {
+			err = p.disk.Rename(p.e.Volume.Place.FD, path.Join(store.Left, id), p.e.Dir.FD, store.Record(store.Files, vfs.ID(id)), 0)
 		}
 	}
 	return err
@@ -44,25 +46,25 @@ func (p *player) takeLeft() error {
 // leave removes the names that files still have in the journal, because programs see the link
 // count. A file of the epoch that has no other name could not be put back.
 func (p *player) leave() error {
-	all, err := list(p.e.dir.fd, files)
+	all, err := vfs.List(p.e.Dir.FD, store.Files)
 	if err != nil {
 		return err
 	}
-	named := p.index.named()
+	named := p.index.Named()
 	for _, id := range all {
-		if _, ok := p.index.inodes[fileID(id)]; !ok {
+		if _, ok := p.index.Inodes[vfs.ID(id)]; !ok {
 			continue
 		}
-		kept := record(files, fileID(id))
-		f, err := p.e.dir.look(kept)
+		kept := store.Record(store.Files, vfs.ID(id))
+		f, err := p.e.Dir.Look(kept)
 		if err != nil {
 			return err
 		}
-		isNew := p.index.whole && !named[f.id] // else its name would have a record, or be there still
-		if f.is(unix.S_IFDIR) || int(f.st.Nlink) <= p.e.v.holds(f.id) && !isNew {
+		isNew := p.index.Whole && !named[f.ID] // else its name would have a record, or be there still
+		if f.Is(unix.S_IFDIR) || int(f.Stat.Nlink) <= p.e.Volume.Holds(f.ID) && !isNew {
 			err = p.strand(kept, f)
 		} else {
-			err = p.disk.unlink(p.e.dir.fd, kept)
+			err = p.disk.Unlink(p.e.Dir.FD, kept)
 		}
 		if err != nil && err != unix.ENOENT {
 			return err
@@ -71,17 +73,17 @@ func (p *player) leave() error {
 	return nil
 }
 
-func (p *player) strand(kept string, f file) error {
-	if p.e.hasMark(f.id, expendable) {
-		err := setAsideTree(p, &dirEntry{dir: p.e.dir, name: kept, file: f}, cmp.Or(p.plan.paths[f.id], p.index.pathOf(f.id)))
-		if !errors.Is(err, aside.ErrUnkept) && !oneFileError(err) {
+func (p *player) strand(kept string, f vfs.File) error {
+	if p.e.HasMark(f.ID, store.Expendable) {
+		err := setAsideTree(p, &vfs.Entry{Dir: p.e.Dir, Name: kept, File: f}, cmp.Or(p.plan.paths[f.ID], p.index.PathOf(f.ID)))
+		if !errors.Is(err, aside.ErrUnkept) && !vfs.OneFileError(err) {
 			return err
 		}
 	}
-	if err := p.disk.mkdir(p.e.v.place.fd, left); err != nil {
+	if err := p.disk.Mkdir(p.e.Volume.Place.FD, store.Left); err != nil {
 		return err
 	}
-	to := path.Join(left, string(f.id))
-	p.note("%s is now %s", p.index.pathOf(f.id), path.Join(p.e.v.place.path, to))
-	return p.disk.moveDir(p.e.dir.fd, kept, f, p.e.v.place.fd, to)
+	to := path.Join(store.Left, string(f.ID))
+	p.note("%s is now %s", p.index.PathOf(f.ID), path.Join(p.e.Volume.Place.Path, to))
+	return p.disk.MoveDir(p.e.Dir.FD, kept, f, p.e.Volume.Place.FD, to)
 }

@@ -11,25 +11,27 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 var errFinal = errors.New("the journals are being removed")
 
 // markPlaying keeps the journals from being removed until the file is closed.
 func (r rollback) markPlaying(ctx context.Context) (*os.File, error) {
-	f, err := r.v.openFile(playing)
+	f, err := r.v.OpenFile(store.Playing)
 	if err != nil {
 		return nil, err
 	}
-	busy := func() bool { return lockFile(f, unix.F_WRLCK) == unix.EAGAIN }
+	busy := func() bool { return vfs.LockFile(f, unix.F_WRLCK) == unix.EAGAIN }
 	if !busy() {
 		return f, nil
 	}
-	if lockFile(f, unix.F_RDLCK) == nil {
+	if vfs.LockFile(f, unix.F_RDLCK) == nil {
 		return nil, errors.Join(errFinal, f.Close())
 	}
 	// A lost node may hold the lock for some time, though its playback has ended.
-	if wait(ctx, func() bool { return !busy() }); !busy() {
+	if vfs.Poll(ctx, func() bool { return !busy() }); !busy() {
 		return f, nil
 	}
 	var st unix.Stat_t
@@ -42,14 +44,14 @@ func (r rollback) markPlaying(ctx context.Context) (*os.File, error) {
 // replaceMark replaces the file that a lost node has locked. At every moment there is a file that
 // gives the epoch.
 func (r rollback) replaceMark(size int64) (*os.File, error) {
-	d, tmp := r.v.disk, playing+"-"+rand.Text()
-	f, err := d.create(r.v.place.fd, tmp, 0)
+	d, tmp := r.v.Disk, store.Playing+"-"+rand.Text()
+	f, err := d.Create(r.v.Place.FD, tmp, 0)
 	if err != nil {
 		return nil, err
 	}
-	_ = lockFile(f, unix.F_WRLCK)
-	if err = d.truncate(f, size); err == nil {
-		err = d.rename(r.v.place.fd, tmp, r.v.place.fd, playing, 0)
+	_ = vfs.LockFile(f, unix.F_WRLCK)
+	if err = d.Truncate(f, size); err == nil {
+		err = d.Rename(r.v.Place.FD, tmp, r.v.Place.FD, store.Playing, 0)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -60,13 +62,13 @@ func (r rollback) replaceMark(size int64) (*os.File, error) {
 // finish completes a playback that was killed, and blocks new playbacks until the file is closed.
 func (r rollback) finish() (*os.File, error) {
 	for {
-		f, err := r.v.openFile(playing)
+		f, err := r.v.OpenFile(store.Playing)
 		if err != nil {
 			return nil, err
 		}
-		alone := lockFile(f, unix.F_WRLCK)
-		if alone == unix.EAGAIN && lockFile(f, unix.F_RDLCK) != nil {
-			return nil, errors.Join(errPlaying, f.Close())
+		alone := vfs.LockFile(f, unix.F_WRLCK)
+		if alone == unix.EAGAIN && vfs.LockFile(f, unix.F_RDLCK) != nil {
+			return nil, errors.Join(store.ErrPlaying, f.Close())
 		}
 		var st unix.Stat_t
 		if err = unix.Fstat(int(f.Fd()), &st); err == nil && st.Nlink == 0 {
@@ -74,7 +76,7 @@ func (r rollback) finish() (*os.File, error) {
 			continue
 		}
 		if err == nil && st.Size > 0 && alone != nil { // no locks: the player may still be alive
-			return nil, errors.Join(errPlaying, f.Close())
+			return nil, errors.Join(store.ErrPlaying, f.Close())
 		}
 		if err == nil {
 			err = r.resume(context.Background(), f)
@@ -82,7 +84,7 @@ func (r rollback) finish() (*os.File, error) {
 		if err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
-		_ = lockFile(f, unix.F_RDLCK) // others may help
+		_ = vfs.LockFile(f, unix.F_RDLCK) // others may help
 		return f, nil
 	}
 }
@@ -105,29 +107,29 @@ func (r rollback) resume(ctx context.Context, mark *os.File) error {
 
 // toStart names a link that makes the length 1 of the file playing stand for epoch 0, as the length 0
 // means that no playback is unfinished.
-func toStart() string { return path.Join(epochName(0), playing) }
+func toStart() string { return path.Join(store.EpochName(0), store.Playing) }
 
 // markTarget records in mark that a playback to an epoch is unfinished.
 func (r rollback) markTarget(mark *os.File, to job.Epoch) error {
 	var err error
 	switch {
 	case to == 0:
-		err = r.v.disk.symlink("-", r.v.place.fd, toStart())
-	case r.v.has(0):
-		if err = r.v.disk.unlink(r.v.place.fd, toStart()); vanished(err) {
+		err = r.v.Disk.Symlink("-", r.v.Place.FD, toStart())
+	case r.v.Has(0):
+		if err = r.v.Disk.Unlink(r.v.Place.FD, toStart()); vfs.Vanished(err) {
 			err = nil
 		}
 	}
 	if err != nil && !errors.Is(err, unix.EEXIST) {
 		return err
 	}
-	return r.v.disk.truncate(mark, int64(max(to, 1))) //nolint:gosec // far from the limit
+	return r.v.Disk.Truncate(mark, int64(max(to, 1))) //nolint:gosec // far from the limit
 }
 
 // markedTarget is the inverse of markTarget, for a mark that is not empty.
 func (r rollback) markedTarget(length int64) (job.Epoch, error) {
 	if length == 1 {
-		if _, err := readLink(r.v.place.fd, toStart()); !vanished(err) {
+		if _, err := vfs.ReadLink(r.v.Place.FD, toStart()); !vfs.Vanished(err) {
 			return 0, err
 		}
 	}

@@ -9,26 +9,28 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // A job may share its directories with other jobs and with users. A rollback removes only what the
 // job itself created.
 
 // ofOthers reports whether a new file, or something in a new directory, is not the job's.
-func (p *player) ofOthers(d folder, name string, f file) (found bool, err error) {
-	if p.leaves(f.id) || p.plan.makers[f.id] == aside.Other {
+func (p *player) ofOthers(d vfs.Dir, name string, f vfs.File) (found bool, err error) {
+	if p.leaves(f.ID) || p.plan.makers[f.ID] == aside.Other {
 		return true, nil
 	}
-	if p.foreign(f) || !f.is(unix.S_IFDIR) {
+	if p.foreign(f) || !f.Is(unix.S_IFDIR) {
 		return p.foreign(f), nil
 	}
-	err = p.within(d, name, func(sub folder) error {
-		return p.eachNew(sub, func(name string, f file, known bool) (err error) {
+	err = p.within(d, name, func(sub vfs.Dir) error {
+		return p.eachNew(sub, func(name string, f vfs.File, known bool) (err error) {
 			if p.isUnrecordedCache(sub, name) {
 				return nil
 			}
 			found = found || !known
-			if _, old := p.index.inodes[f.id]; !found && !old {
+			if _, old := p.index.Inodes[f.ID]; !found && !old {
 				found, err = p.ofOthers(sub, name, f)
 			}
 			return err
@@ -39,37 +41,37 @@ func (p *player) ofOthers(d folder, name string, f file) (found bool, err error)
 
 // isUnrecordedCache reports whether a name in a new directory is that of a cache, which has no records in followed
 // trees. It goes with the directory.
-func (p *player) isUnrecordedCache(d folder, name string) bool {
-	return aside.Disposable(path.Join("/dir", name)) && !p.e.v.inRoots(d.path)
+func (p *player) isUnrecordedCache(d vfs.Dir, name string) bool {
+	return aside.Disposable(path.Join("/dir", name)) && !p.e.Volume.InRoots(d.Path)
 }
 
 // foreign reports whether a file has another owner than the journal. Programs of root may
 // give files to anybody.
-func (p *player) foreign(f file) bool {
-	place, err := look(p.e.v.place.fd, "")
-	return err == nil && place.st.Uid != 0 && f.st.Uid != place.st.Uid
+func (p *player) foreign(f vfs.File) bool {
+	place, err := vfs.Look(p.e.Volume.Place.FD, "")
+	return err == nil && place.Stat.Uid != 0 && f.Stat.Uid != place.Stat.Uid
 }
 
 // eachNew goes through a new directory. known says that the job made the name.
-func (p *player) eachNew(d folder, do func(name string, f file, known bool) error) error {
-	if unix.Faccessat(d.fd, ".", unix.R_OK|unix.X_OK, unix.AT_EACCESS) != nil {
-		_ = p.disk.chmod(unix.AT_FDCWD, procfs.OwnFD(d.fd), 0o700)
+func (p *player) eachNew(d vfs.Dir, do func(name string, f vfs.File, known bool) error) error {
+	if unix.Faccessat(d.FD, ".", unix.R_OK|unix.X_OK, unix.AT_EACCESS) != nil {
+		_ = p.disk.Chmod(unix.AT_FDCWD, procfs.OwnFD(d.FD), 0o700)
 	}
-	all, err := list(d.fd, "")
+	all, err := vfs.List(d.FD, "")
 	if err != nil {
 		return err
 	}
-	known, err := p.index.madeIn(d.id)
+	known, err := p.index.MadeIn(d.ID)
 	if err != nil {
 		return err
 	}
 	slices.Sort(all)
 	for _, name := range all {
-		f, err := d.look(name)
+		f, err := d.Look(name)
 		if err != nil {
 			return err
 		}
-		if err := do(name, f, known[name] || isSilly(name)); err != nil {
+		if err := do(name, f, known[name] || vfs.IsSilly(name)); err != nil {
 			return err
 		}
 	}
@@ -78,39 +80,39 @@ func (p *player) eachNew(d folder, do func(name string, f file, known bool) erro
 
 // goRound leaves a file or directory of others under its name, and takes the job's files out of it.
 // If the job needs the name, the file or directory is renamed.
-func (p *player) goRound(d folder, name string, f file, want fileID, err error) error {
-	if err != nil || p.leaves(f.id) { // the plan names it
+func (p *player) goRound(d vfs.Dir, name string, f vfs.File, want vfs.ID, err error) error {
+	if err != nil || p.leaves(f.ID) { // the plan names it
 		return err
 	}
-	if f.is(unix.S_IFDIR) {
+	if f.Is(unix.S_IFDIR) {
 		if err := p.within(d, name, p.weed); err != nil {
 			return err
 		}
 	}
-	if want == nothing && f.is(unix.S_IFDIR) {
-		p.inform("%s/%s stays: not all of it was made by this job", d.path, name)
-		return p.markLeftover(f.id)
+	if want == vfs.Nothing && f.Is(unix.S_IFDIR) {
+		p.inform("%s/%s stays: not all of it was made by this job", d.Path, name)
+		return p.markLeftover(f.ID)
 	}
-	if want == nothing && p.plan.makers[f.id] == aside.Other {
-		p.inform("%s/%s was made by somebody else, and stays", d.path, name)
+	if want == vfs.Nothing && p.plan.makers[f.ID] == aside.Other {
+		p.inform("%s/%s was made by somebody else, and stays", d.Path, name)
 		return nil
 	}
-	if want == nothing || p.foreign(f) {
-		p.note("%s/%s stays: not all of it was made by this job", d.path, name)
+	if want == vfs.Nothing || p.foreign(f) {
+		p.note("%s/%s stays: not all of it was made by this job", d.Path, name)
 		return nil
 	}
-	other := name + placePrefix + string(f.id)
-	p.note("%s/%s is now %s: not all of it was made by this job", d.path, name, other)
-	return p.disk.rename(d.fd, name, d.fd, other, 0)
+	other := name + store.PlacePrefix + string(f.ID)
+	p.note("%s/%s is now %s: not all of it was made by this job", d.Path, name, other)
+	return p.disk.Rename(d.FD, name, d.FD, other, 0)
 }
 
 // weed takes what the job made, or moved there, out of a new directory.
-func (p *player) weed(d folder) error {
-	return p.eachNew(d, func(name string, f file, known bool) error {
+func (p *player) weed(d vfs.Dir) error {
+	return p.eachNew(d, func(name string, f vfs.File, known bool) error {
 		if p.isUnrecordedCache(d, name) {
 			return p.takeAway(d, name, f)
 		}
-		_, old := p.index.inodes[f.id]
+		_, old := p.index.Inodes[f.ID]
 		others := false
 		if !old {
 			var err error
@@ -118,9 +120,9 @@ func (p *player) weed(d folder) error {
 				return err
 			}
 		}
-		if f.is(unix.S_IFDIR) && !old && (others || !known) {
+		if f.Is(unix.S_IFDIR) && !old && (others || !known) {
 			if known {
-				if err := p.markLeftover(f.id); err != nil {
+				if err := p.markLeftover(f.ID); err != nil {
 					return err
 				}
 			}
@@ -134,19 +136,19 @@ func (p *player) weed(d folder) error {
 }
 
 // markLeftover leaves out a directory that another job may have made since, as its lock.
-func (p *player) markLeftover(id fileID) error {
-	if !p.e.has(record(made, id)) && p.plan.makers[id] != aside.Job {
+func (p *player) markLeftover(id vfs.ID) error {
+	if !p.e.Has(store.Record(store.Made, id)) && p.plan.makers[id] != aside.Job {
 		return nil
 	}
-	return p.e.v.markLeftover(id)
+	return p.e.Volume.MarkLeftover(id)
 }
 
 // restoreLeftovers gives back the marks that the job has used since the epoch.
 func (p *player) restoreLeftovers() error {
-	all, err := list(p.e.dir.fd, "")
+	all, err := vfs.List(p.e.Dir.FD, "")
 	for _, mark := range all {
-		if err == nil && strings.HasPrefix(mark, leftover) {
-			err = p.disk.rename(p.e.dir.fd, mark, p.e.v.place.fd, mark, 0)
+		if err == nil && strings.HasPrefix(mark, store.LeftoverPrefix) {
+			err = p.disk.Rename(p.e.Dir.FD, mark, p.e.Volume.Place.FD, mark, 0)
 		}
 	}
 	return err

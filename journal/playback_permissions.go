@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/unmapped"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // Users run chmod, chgrp and setfacl on the directory of a running job. All such calls of the job itself are
@@ -31,17 +33,17 @@ func (s *survey) acceptPermissions() error {
 	return nil
 }
 
-func (s *survey) acceptPermissionsOf(id fileID, name string) error {
-	noted := slices.DeleteFunc(slices.Clone(s.layers), func(l *layer) bool { return l.index.inodes[id].mode == 0 })
-	if len(noted) == 0 || !s.v.covers(name) || slices.ContainsFunc(noted, func(l *layer) bool { return l.chmods[id] }) {
+func (s *survey) acceptPermissionsOf(id vfs.ID, name string) error {
+	noted := slices.DeleteFunc(slices.Clone(s.layers), func(l *layer) bool { return l.index.Inodes[id].Mode == 0 })
+	if len(noted) == 0 || !s.v.Covers(name) || slices.ContainsFunc(noted, func(l *layer) bool { return l.chmods[id] }) {
 		return nil
 	}
-	f, err := s.v.at(unix.AT_FDCWD).look(name)
-	x, unread := readXattrs(name)
-	if err != nil || unread != nil || f.id != id {
+	f, err := s.v.At(unix.AT_FDCWD).Look(name)
+	x, unread := vfs.ReadXattrs(name)
+	if err != nil || unread != nil || f.ID != id {
 		return nil //nolint:nilerr // playback reports a file that it cannot reach
 	}
-	f.st.Uid, f.st.Gid = unmapped.Owner(name, f.st.Uid, f.st.Gid)
+	f.Stat.Uid, f.Stat.Gid = unmapped.Owner(name, f.Stat.Uid, f.Stat.Gid)
 	for _, l := range noted {
 		if err := l.acceptPermissions(f, x); err != nil {
 			return err
@@ -50,22 +52,22 @@ func (s *survey) acceptPermissionsOf(id fileID, name string) error {
 	return nil
 }
 
-func (l *layer) acceptPermissions(f file, x map[string][]byte) error {
-	was := l.index.inodes[f.id]
+func (l *layer) acceptPermissions(f vfs.File, x map[string][]byte) error {
+	was := l.index.Inodes[f.ID]
 	kept := uint32(unix.S_IRWXU) // the job has to open the file again
-	if f.is(unix.S_IFREG) {
+	if f.Is(unix.S_IFREG) {
 		kept |= unix.S_ISUID | unix.S_ISGID // its own writes clear them
 	}
 	now := was
-	now.mode, now.uid, now.gid, now.xattrs = uint32(f.st.Mode)|was.mode&kept, f.st.Uid, f.st.Gid, len(x) > 0
-	old, err := l.e.loadXattrs(f.id, was)
-	if err == nil && now.xattrs && !maps.EqualFunc(x, old, bytes.Equal) {
-		now.ctime, err = 0, l.e.replaceXattrs(f.id, x)
+	now.Mode, now.UID, now.GID, now.Xattrs = uint32(f.Stat.Mode)|was.Mode&kept, f.Stat.Uid, f.Stat.Gid, len(x) > 0
+	old, err := l.e.LoadXattrs(f.ID, was)
+	if err == nil && now.Xattrs && !maps.EqualFunc(x, old, bytes.Equal) {
+		now.Ctime, err = 0, l.e.ReplaceXattrs(f.ID, x)
 	}
 	if err != nil || now == was {
 		return err
 	}
-	now.ctime = 0
-	l.index.inodes[f.id] = now
-	return l.e.table.Set(record(inodes, f.id), now.String())
+	now.Ctime = 0
+	l.index.Inodes[f.ID] = now
+	return l.e.Table.Set(store.Record(store.Inodes, f.ID), now.String())
 }

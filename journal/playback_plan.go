@@ -17,15 +17,17 @@ import (
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/access"
 	"github.com/lampause/lampause/journal/internal/planner"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // plan says what a playback may do to each file. It is made before the first of them changes.
 type plan struct {
 	on       job.OnConflict
 	store    aside.Store
-	writers  map[fileID]aside.Writer // Unknown for those that it lacks
-	paths    map[fileID]string       // where the user saw the files last
-	makers   map[fileID]aside.Writer // as in survey
+	writers  map[vfs.ID]aside.Writer // Unknown for those that it lacks
+	paths    map[vfs.ID]string       // where the user saw the files last
+	makers   map[vfs.ID]aside.Writer // as in survey
 	followed []string                // the directories outside of Config.Dirs that have records
 	notes    []job.Note
 	link     func() // makes the store known
@@ -35,9 +37,9 @@ type plan struct {
 func (r rollback) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*plan, error) {
 	pl := &plan{
 		on:    on,
-		store: *r.v.asideStore(),
+		store: *r.v.AsideStore(),
 		link:  sync.OnceFunc(r.linkAside),
-		paths: map[fileID]string{},
+		paths: map[vfs.ID]string{},
 	}
 	if on == job.ConflictSetAside {
 		if err := pl.restoreStop(ctx, r, to); err != nil {
@@ -54,7 +56,7 @@ func (r rollback) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*p
 	if err := s.storeCorrections(); err != nil {
 		return nil, err
 	}
-	pl.followed = slices.DeleteFunc(slices.Sorted(maps.Values(s.dirs)), r.v.inRoots)
+	pl.followed = slices.DeleteFunc(slices.Sorted(maps.Values(s.dirs)), r.v.InRoots)
 	for id, f := range s.present {
 		pl.paths[id] = f.path
 	}
@@ -76,11 +78,11 @@ func (r rollback) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*p
 }
 
 // findWriters says whose data a playback discards from each file, unless the file has a conflict.
-func (s *survey) findWriters(on job.OnConflict) map[fileID]aside.Writer {
-	writers := map[fileID]aside.Writer{}
+func (s *survey) findWriters(on job.OnConflict) map[vfs.ID]aside.Writer {
+	writers := map[vfs.ID]aside.Writer{}
 	for id, f := range s.present {
 		last := s.history(id).last
-		own := last.State == access.Own && last.Left == f.stamp() && f.last() // opens under another name are not seen
+		own := last.State == access.Own && last.Left == f.Stamp() && f.Last() // opens under another name are not seen
 		// Playback names the files whose records turn out to be incomplete.
 		facts := planner.File{Written: true, Saved: true, Sole: own, Others: filever.Same}
 		if writers[id] = planner.Decide(facts, on).Writer; !facts.Sole && s.editedAfterMove(f) {
@@ -102,13 +104,13 @@ func (pl *plan) resolve(s *survey, c conflict) error {
 	d := planner.Decide(facts, pl.on)
 	switch pl.writers[c.id] = d.Writer; {
 	case d.Action == planner.RollBack:
-		return s.dropRecords(c.id, shared)
-	case c.What == wasRemoved && c.written:
+		return s.dropRecords(c.id, store.Shared)
+	case c.What == planner.WasRemoved && c.written:
 		return nil // playback makes it again, and reports where it finds the original
 	}
-	note := noteOfConflict(c.Conflict, d.Action)
+	note := planner.NoteOfConflict(c.Conflict, d.Action)
 	if d.Copy {
-		copied, err := copyChanged(&pl.store, c.Path, pl.on == job.ConflictSetAside)
+		copied, err := store.CopyChanged(&pl.store, c.Path, pl.on == job.ConflictSetAside)
 		if err != nil {
 			return err
 		}
@@ -121,51 +123,51 @@ func (pl *plan) resolve(s *survey, c conflict) error {
 	if !c.written {
 		return s.accept(c.id)
 	}
-	s.layers[0].e.markShared(c.id, c.Path)
+	s.layers[0].e.MarkShared(c.id, c.Path)
 	return nil
 }
 
 // canRestore reports whether the journals hold enough to undo a change by others.
 func (s *survey) canRestore(c conflict) bool {
-	if h := s.history(c.id); !h.old || c.What == wasAppended {
+	if h := s.history(c.id); !h.old || c.What == planner.WasAppended {
 		return true
 	}
-	return slices.ContainsFunc(s.layers, func(l *layer) bool { return l.e.hasAll(c.id) })
+	return slices.ContainsFunc(s.layers, func(l *layer) bool { return l.e.HasAll(c.id) })
 }
 
 // accept makes a file that the job has not changed count as that of the epochs, as it is now.
-func (s *survey) accept(id fileID) error {
+func (s *survey) accept(id vfs.ID) error {
 	f, touched := s.present[id]
 	if !touched {
 		return nil
 	}
 	for _, l := range s.layers {
-		a, noted := l.index.inodes[id]
+		a, noted := l.index.Inodes[id]
 		if !noted {
 			continue
 		}
-		if err := l.e.table.Set(record(inodes, id), a.with(f.stamp()).String()); err != nil {
+		if err := l.e.Table.Set(store.Record(store.Inodes, id), a.With(f.Stamp()).String()); err != nil {
 			return err
 		}
 	}
-	if err := s.dropRecords(id, contents, blocks, samples, shared); err != nil || !s.history(id).inPlace {
+	if err := s.dropRecords(id, store.Contents, store.Blocks, store.Samples, store.Shared); err != nil || !s.history(id).inPlace {
 		return err
 	}
 	// The job's descriptor writes to it unannounced.
 	parent, name := path.Split(f.path)
-	dir, err := openParent(unix.AT_FDCWD, parent)
+	dir, err := vfs.OpenParent(unix.AT_FDCWD, parent)
 	if err != nil {
 		return err
 	}
-	defer dir.close()
-	dir.ids = s.v.ids
-	return s.layers[0].e.keepContents(&dirEntry{dir: dir, name: name, file: f.file})
+	defer dir.Close()
+	dir.IDs = s.v.IDs
+	return s.layers[0].e.KeepContents(&vfs.Entry{Dir: dir, Name: name, File: f.File})
 }
 
-func (s *survey) dropRecords(id fileID, kinds ...string) error {
+func (s *survey) dropRecords(id vfs.ID, kinds ...string) error {
 	for _, l := range s.layers {
 		for _, kind := range kinds {
-			if err := l.e.table.Remove(record(kind, id)); err != nil {
+			if err := l.e.Table.Remove(store.Record(kind, id)); err != nil {
 				return err
 			}
 		}
@@ -198,11 +200,11 @@ func (pl *plan) restoreStopped(s *survey, was stoppedFile) error {
 	name := string(was.Path)
 	text, ok := was.copy(s.v)
 	now, what := was.compare(s.v)
-	if !ok || what != wasRemoved && !now.is(unix.S_IFREG) {
+	if !ok || what != planner.WasRemoved && !now.Is(unix.S_IFREG) {
 		return nil // it stays a conflict
 	}
 	// The contents go into a new file: the changed one may have other names.
-	if what != wasRemoved {
+	if what != planner.WasRemoved {
 		err := pl.apply(aside.Change{Path: name, Removes: true, Writer: aside.Overruled, Do: func() error { return os.Remove(name) }})
 		if err != nil {
 			return err
@@ -211,7 +213,7 @@ func (pl *plan) restoreStopped(s *survey, was stoppedFile) error {
 	if err := os.MkdirAll(path.Dir(name), 0o777); err != nil {
 		return err
 	}
-	f, err := s.v.disk.create(unix.AT_FDCWD, name, unix.O_EXCL)
+	f, err := s.v.Disk.Create(unix.AT_FDCWD, name, unix.O_EXCL)
 	if err != nil {
 		return err
 	}
@@ -220,16 +222,16 @@ func (pl *plan) restoreStopped(s *survey, was stoppedFile) error {
 	if err = errors.Join(err, f.Close(), unix.Chmod(name, was.Mode), unix.UtimesNano(name, times)); err != nil {
 		return err
 	}
-	id, _, err := s.v.at(unix.AT_FDCWD).identify(name)
+	id, _, err := s.v.At(unix.AT_FDCWD).Identify(name)
 	if err != nil {
 		return err
 	}
 	for _, l := range s.layers { // the new file lacks the group and the extended attributes
-		if l.e.has(record(inodes, was.ID)) {
-			l.e.markChmod(was.ID)
+		if l.e.Has(store.Record(store.Inodes, was.ID)) {
+			l.e.MarkChmod(was.ID)
 		}
 	}
-	return errors.Join(s.dropRecords(was.ID, shared), s.v.takeOver(was.ID, id))
+	return errors.Join(s.dropRecords(was.ID, store.Shared), s.v.TakeOver(was.ID, id))
 }
 
 // apply makes a change that discards data, and keeps what the user has to hear of it.
@@ -248,7 +250,7 @@ func (pl *plan) apply(c aside.Change) error {
 
 // linkAside makes the store of a followed tree known beside the first journal, as it outlives the links to that tree.
 func (r rollback) linkAside() {
-	if store := r.v.asideStore().Dir; len(r.v.roots) == 0 && len(r.all) > 0 {
-		_ = os.Symlink(store, r.all[0].asideStore().Dir+"."+digest(store)) // else lam aside finds it from its directory
+	if store := r.v.AsideStore().Dir; len(r.v.Roots) == 0 && len(r.all) > 0 {
+		_ = os.Symlink(store, r.all[0].AsideStore().Dir+"."+vfs.Digest(store)) // else lam aside finds it from its directory
 	}
 }

@@ -11,31 +11,33 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // player plays the journal of an epoch back. Every step moves closer to the epoch's state and is
 // idempotent, so a playback that is killed midway can be restarted from the beginning.
 type player struct {
-	index index
+	index store.Index
 
 	ctx   context.Context
-	e     *diskEpoch
-	disk  disk
+	e     *store.Epoch
+	disk  vfs.Disk
 	saved savedContents
 	plan  *plan
 	notes []string
 
-	seen    map[fileID]bool // directories that were cleared
-	changed map[fileID]bool // directories in which a name gets another file, or none
-	lacks   map[fileID]int  // names that lack their file
-	ready   map[fileID]bool // files that are already restored
+	seen    map[vfs.ID]bool // directories that were cleared
+	changed map[vfs.ID]bool // directories in which a name gets another file, or none
+	lacks   map[vfs.ID]int  // names that lack their file
+	ready   map[vfs.ID]bool // files that are already restored
 
-	restored map[fileID]string // paths, for recordRewrites
+	restored map[vfs.ID]string // paths, for recordRewrites
 }
 
 // newPlayer takes a nil plan if the journal is only read.
-func newPlayer(ctx context.Context, e *diskEpoch, pl *plan) *player {
-	p := &player{ctx: ctx, e: e, disk: e.v.disk, plan: pl, restored: map[fileID]string{}}
+func newPlayer(ctx context.Context, e *store.Epoch, pl *plan) *player {
+	p := &player{ctx: ctx, e: e, disk: e.Volume.Disk, plan: pl, restored: map[vfs.ID]string{}}
 	p.saved = savedContents{e: e, disk: p.disk, canceled: ctx.Err, note: p.note}
 	return p
 }
@@ -54,8 +56,8 @@ func (p *player) run() error {
 	if err != nil {
 		return err
 	}
-	if !p.index.whole && len(p.notes) == 0 {
-		p.note("files in %s may not be rolled back: parts of the journal %s were removed or could not be written", p.e.v.dirs()[0], p.e.v.place.path)
+	if !p.index.Whole && len(p.notes) == 0 {
+		p.note("files in %s may not be rolled back: parts of the journal %s were removed or could not be written", p.e.Volume.Dirs()[0], p.e.Volume.Place.Path)
 	}
 	if err := p.restoreLeftovers(); err != nil {
 		return err
@@ -87,10 +89,10 @@ func (p *player) run() error {
 
 // load reads the records.
 func (p *player) load() error {
-	p.seen, p.lacks, p.ready, p.changed = map[fileID]bool{}, map[fileID]int{}, map[fileID]bool{}, map[fileID]bool{}
-	err := p.index.read(p.e)
-	for _, rec := range p.index.losses {
-		if text, ok := strings.CutPrefix(rec, inDoubt); ok && p.plan != nil {
+	p.seen, p.lacks, p.ready, p.changed = map[vfs.ID]bool{}, map[vfs.ID]int{}, map[vfs.ID]bool{}, map[vfs.ID]bool{}
+	err := p.index.Read(p.e)
+	for _, rec := range p.index.Losses {
+		if text, ok := strings.CutPrefix(rec, store.InDoubt); ok && p.plan != nil {
 			p.plan.notes = append(p.plan.notes, job.Note{Kind: job.NoteDoubt, Text: text})
 		} else {
 			p.notes = append(p.notes, rec)
@@ -100,22 +102,22 @@ func (p *player) load() error {
 }
 
 // eachTop calls do for each directory whose parent has no record.
-func (p *player) eachTop(do func(d folder) error) error {
-	for _, id := range slices.SortedFunc(maps.Keys(p.index.tops), func(a, b fileID) int { return strings.Compare(p.index.tops[a], p.index.tops[b]) }) {
-		d, err := p.e.v.at(unix.AT_FDCWD).open(p.topPath(id))
+func (p *player) eachTop(do func(d vfs.Dir) error) error {
+	for _, id := range slices.SortedFunc(maps.Keys(p.index.Tops), func(a, b vfs.ID) int { return strings.Compare(p.index.Tops[a], p.index.Tops[b]) }) {
+		d, err := p.e.Volume.At(unix.AT_FDCWD).Open(p.topPath(id))
 		if err == unix.ENOENT || err == unix.ENOTDIR {
 			continue // moved: it will be found elsewhere
 		}
 		if err != nil {
-			if err = p.spare(err, "%s stays as it is", p.index.tops[id]); err != nil {
-				return fmt.Errorf("%s: %w", p.index.tops[id], err)
+			if err = p.spare(err, "%s stays as it is", p.index.Tops[id]); err != nil {
+				return fmt.Errorf("%s: %w", p.index.Tops[id], err)
 			}
 			continue
 		}
-		if d.id == id {
+		if d.ID == id {
 			err = do(d)
 		}
-		d.close()
+		d.Close()
 		if err != nil {
 			return err
 		}
@@ -124,123 +126,123 @@ func (p *player) eachTop(do func(d folder) error) error {
 }
 
 // clear moves files that are at wrong names into the journal.
-func (p *player) clear(d folder) error {
-	if p.seen[d.id] {
+func (p *player) clear(d vfs.Dir) error {
+	if p.seen[d.ID] {
 		return nil
 	}
-	p.seen[d.id] = true
-	if p.e.v.remote {
-		_, _ = fresh(d.fd, "")
+	p.seen[d.ID] = true
+	if p.e.Volume.Remote {
+		_, _ = vfs.StatFresh(d.FD, "")
 	}
 	if err := p.loosen(d); err != nil {
 		return err
 	}
-	for _, name := range slices.Sorted(maps.Keys(p.index.names[d.id])) {
+	for _, name := range slices.Sorted(maps.Keys(p.index.Names[d.ID])) {
 		if err := p.ctx.Err(); err != nil {
 			return err
 		}
-		if err := p.spare(p.clearName(d, name, p.index.names[d.id][name]), "%s/%s could not be taken away", d.path, name); err != nil {
-			return fmt.Errorf("%s/%s: %w", d.path, name, err)
+		if err := p.spare(p.clearName(d, name, p.index.Names[d.ID][name]), "%s/%s could not be taken away", d.Path, name); err != nil {
+			return fmt.Errorf("%s/%s: %w", d.Path, name, err)
 		}
 	}
 	return nil
 }
 
-func (p *player) clearName(d folder, name string, want fileID) error {
-	if p.e.v.remote {
-		askAgain(d.fd, name)
+func (p *player) clearName(d vfs.Dir, name string, want vfs.ID) error {
+	if p.e.Volume.Remote {
+		vfs.AskAgain(d.FD, name)
 	}
-	f, err := d.look(name)
+	f, err := d.Look(name)
 	if err != nil {
 		return err
 	}
-	if f.id == want {
-		if f.is(unix.S_IFDIR) {
+	if f.ID == want {
+		if f.Is(unix.S_IFDIR) {
 			return p.within(d, name, p.clear)
 		}
 		return nil
 	}
-	if want != nothing {
+	if want != vfs.Nothing {
 		p.lacks[want]++
 	}
-	if f.id == nothing {
+	if f.ID == vfs.Nothing {
 		return nil
 	}
-	_, ours := p.index.inodes[f.id]
-	if !ours && !p.e.v.covers(d.path+"/"+name) && !below(d.path, p.e.v.place.path) && !p.e.has(record(made, f.id)) {
+	_, ours := p.index.Inodes[f.ID]
+	if !ours && !p.e.Volume.Covers(d.Path+"/"+name) && !vfs.Below(d.Path, p.e.Volume.Place.Path) && !p.e.Has(store.Record(store.Made, f.ID)) {
 		return nil // outside, made by others or by the job itself, which will replace it; it cannot replace a directory
 	}
-	if !ours && want != nothing {
+	if !ours && want != vfs.Nothing {
 		if lost, err := p.isGone(want); lost || err != nil {
 			return p.leaveNewer(d, name, f, err)
 		}
 	}
-	if !ours && !p.index.whole {
-		p.note("%s/%s may be older than the epoch, and stays", d.path, name)
-		if want == nothing {
+	if !ours && !p.index.Whole {
+		p.note("%s/%s may be older than the epoch, and stays", d.Path, name)
+		if want == vfs.Nothing {
 			return nil
 		}
-		return p.disk.rename(d.fd, name, d.fd, name+".lampause-"+string(f.id), 0)
+		return p.disk.Rename(d.FD, name, d.FD, name+".lampause-"+string(f.ID), 0)
 	}
 	if !ours {
-		if want != nothing { // it stands in for the job's, and goes unless it holds something
-			delete(p.plan.makers, f.id)
+		if want != vfs.Nothing { // it stands in for the job's, and goes unless it holds something
+			delete(p.plan.makers, f.ID)
 		}
 		if others, err := p.ofOthers(d, name, f); others || err != nil {
 			return p.goRound(d, name, f, want, err)
 		}
 	}
 	err = p.takeAway(d, name, f)
-	p.changed[d.id] = p.changed[d.id] || err == nil
+	p.changed[d.ID] = p.changed[d.ID] || err == nil
 	return err
 }
 
 // leaveNewer leaves in place what replaced a file that is gone, but takes files of the epoch out of it.
-func (p *player) leaveNewer(d folder, name string, f file, err error) error {
+func (p *player) leaveNewer(d vfs.Dir, name string, f vfs.File, err error) error {
 	if err != nil {
 		return err
 	}
-	p.note("%s/%s stays as it is: the file that was there is gone", d.path, name)
-	if f.is(unix.S_IFDIR) {
+	p.note("%s/%s stays as it is: the file that was there is gone", d.Path, name)
+	if f.Is(unix.S_IFDIR) {
 		return p.within(d, name, p.sift)
 	}
 	return nil
 }
 
 // moveIn moves a file or directory into the journal.
-func (p *player) moveIn(d folder, name string, f file) error {
-	kept := record(files, f.id)
-	if k, err := p.e.dir.look(kept); err != nil || k.id == f.id {
+func (p *player) moveIn(d vfs.Dir, name string, f vfs.File) error {
+	kept := store.Record(store.Files, f.ID)
+	if k, err := p.e.Dir.Look(kept); err != nil || k.ID == f.ID {
 		if err != nil {
 			return err
 		}
-		if err = p.disk.unlink(d.fd, name); err == unix.EBUSY && isSilly(name) {
+		if err = p.disk.Unlink(d.FD, name); err == unix.EBUSY && vfs.IsSilly(name) {
 			return nil
 		}
 		return err // another name of the same file
 	}
-	return p.disk.moveDir(d.fd, name, f, p.e.dir.fd, kept)
+	return p.disk.MoveDir(d.FD, name, f, p.e.Dir.FD, kept)
 }
 
 // within calls do in a subdirectory.
-func (p *player) within(d folder, name string, do func(folder) error) error {
-	sub, err := d.open(name)
+func (p *player) within(d vfs.Dir, name string, do func(vfs.Dir) error) error {
+	sub, err := d.Open(name)
 	if err != nil {
 		return err
 	}
-	defer sub.close()
+	defer sub.Close()
 	return do(sub)
 }
 
 // loosen makes a directory writable for its owner. The mode is restored when the directory is filled.
-func (p *player) loosen(d folder) error {
-	if unix.Faccessat(d.fd, ".", unix.R_OK|unix.W_OK|unix.X_OK, unix.AT_EACCESS) == nil {
+func (p *player) loosen(d vfs.Dir) error {
+	if unix.Faccessat(d.FD, ".", unix.R_OK|unix.W_OK|unix.X_OK, unix.AT_EACCESS) == nil {
 		return nil
 	}
-	if _, ok := p.index.inodes[d.id]; !ok && !below(d.path, p.e.v.place.path) {
+	if _, ok := p.index.Inodes[d.ID]; !ok && !vfs.Below(d.Path, p.e.Volume.Place.Path) {
 		return nil // the next step reports the error
 	}
-	err := p.disk.do("chmod", func() error { return unix.Chmod(procfs.OwnFD(d.fd), 0o700) })
+	err := p.disk.Do("chmod", func() error { return unix.Chmod(procfs.OwnFD(d.FD), 0o700) })
 	if err == unix.EPERM {
 		return nil
 	}
@@ -252,29 +254,29 @@ func (p *player) loosen(d folder) error {
 func (p *player) clearMoved() error {
 	for again := true; again; {
 		again = false
-		all, err := list(p.e.dir.fd, files)
+		all, err := vfs.List(p.e.Dir.FD, store.Files)
 		if err != nil {
 			return err
 		}
 		for _, id := range all {
-			if p.seen[fileID(id)] {
+			if p.seen[vfs.ID(id)] {
 				continue
 			}
-			f, err := p.e.dir.look(record(files, fileID(id)))
+			f, err := p.e.Dir.Look(store.Record(store.Files, vfs.ID(id)))
 			if err != nil {
 				return err
 			}
-			p.seen[f.id] = true
-			if !f.is(unix.S_IFDIR) {
+			p.seen[f.ID] = true
+			if !f.Is(unix.S_IFDIR) {
 				continue
 			}
 			again = true
 			do := p.sift
-			if _, ok := p.index.inodes[f.id]; ok {
-				p.seen[f.id] = false
+			if _, ok := p.index.Inodes[f.ID]; ok {
+				p.seen[f.ID] = false
 				do = p.clear
 			}
-			if err := p.within(p.e.dir, record(files, f.id), do); err != nil {
+			if err := p.within(p.e.Dir, store.Record(store.Files, f.ID), do); err != nil {
 				return err
 			}
 		}
@@ -283,49 +285,49 @@ func (p *player) clearMoved() error {
 }
 
 // sift takes the files of the epoch out of a directory that is newer.
-func (p *player) sift(d folder) error {
+func (p *player) sift(d vfs.Dir) error {
 	if err := p.loosen(d); err != nil {
 		return err
 	}
-	all, err := list(d.fd, "")
+	all, err := vfs.List(d.FD, "")
 	if err != nil {
-		return p.spare(err, "%s is closed to us: what is in it stays there", d.path)
+		return p.spare(err, "%s is closed to us: what is in it stays there", d.Path)
 	}
 	slices.Sort(all)
 	for _, name := range all {
-		f, err := d.look(name)
+		f, err := d.Look(name)
 		if err != nil {
 			return err
 		}
-		if _, ok := p.index.inodes[f.id]; ok {
+		if _, ok := p.index.Inodes[f.ID]; ok {
 			err = p.takeAway(d, name, f)
-		} else if f.is(unix.S_IFDIR) {
+		} else if f.Is(unix.S_IFDIR) {
 			err = p.within(d, name, p.sift)
 		}
 		if err != nil {
-			return fmt.Errorf("%s/%s: %w", d.path, name, err)
+			return fmt.Errorf("%s/%s: %w", d.Path, name, err)
 		}
 	}
 	return nil
 }
 
 // topPath returns where to look for a directory whose parent has no record.
-func (p *player) topPath(id fileID) string {
-	v := p.e.v
-	if i := slices.IndexFunc(v.roots, func(r folder) bool { own, _, _ := v.at(r.fd).identify(""); return own == id }); i >= 0 {
-		return v.follow(v.roots[i].path)
+func (p *player) topPath(id vfs.ID) string {
+	v := p.e.Volume
+	if i := slices.IndexFunc(v.Roots, func(r vfs.Dir) bool { own, _, _ := v.At(r.FD).Identify(""); return own == id }); i >= 0 {
+		return v.Follow(v.Roots[i].Path)
 	}
-	return p.index.tops[id]
+	return p.index.Tops[id]
 }
 
 // isGone reports whether a file was given up and cannot be recreated.
-func (p *player) isGone(id fileID) (bool, error) {
+func (p *player) isGone(id vfs.ID) (bool, error) {
 	for _, in := range []struct {
 		dir  int
 		rec  string
 		gone bool
-	}{{p.e.v.place.fd, record(gone, id), true}, {p.e.dir.fd, record(files, id), false}, {p.e.dir.fd, record(contents, id), false}} {
-		if f, err := look(in.dir, in.rec); err != nil || (f.id != nothing) != in.gone {
+	}{{p.e.Volume.Place.FD, store.Record(store.Gone, id), true}, {p.e.Dir.FD, store.Record(store.Files, id), false}, {p.e.Dir.FD, store.Record(store.Contents, id), false}} {
+		if f, err := vfs.Look(in.dir, in.rec); err != nil || (f.ID != vfs.Nothing) != in.gone {
 			return false, err
 		}
 	}

@@ -14,6 +14,8 @@ import (
 
 	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // rewrites is a file in the journal of an epoch. It lists the inode numbers and change times that playbacks have
@@ -23,7 +25,7 @@ const rewrites = "rewrites"
 // readRewrites returns the list in the journal of an epoch, which is the directory dir.
 func readRewrites(dir string) (log []fileid.Rewrite, err error) {
 	name := path.Join(dir, rewrites)
-	askAgain(unix.AT_FDCWD, name)
+	vfs.AskAgain(unix.AT_FDCWD, name)
 	text, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -35,7 +37,7 @@ func readRewrites(dir string) (log []fileid.Rewrite, err error) {
 }
 
 // appendRewrites adds to the list in the journal dir, in one step.
-func appendRewrites(d disk, dir string, more []fileid.Rewrite) error {
+func appendRewrites(d vfs.Disk, dir string, more []fileid.Rewrite) error {
 	if len(more) == 0 {
 		return nil
 	}
@@ -48,48 +50,48 @@ func appendRewrites(d disk, dir string, more []fileid.Rewrite) error {
 		return err
 	}
 	name := path.Join(dir, rewrites)
-	f, err := d.create(unix.AT_FDCWD, name+".new", unix.O_TRUNC)
+	f, err := d.Create(unix.AT_FDCWD, name+".new", unix.O_TRUNC)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(d.write(f, text, 0), f.Close()); err != nil {
+	if err := errors.Join(d.Write(f, text, 0), f.Close()); err != nil {
 		return err
 	}
-	return d.rename(unix.AT_FDCWD, name+".new", unix.AT_FDCWD, name, 0)
+	return d.Rename(unix.AT_FDCWD, name+".new", unix.AT_FDCWD, name, 0)
 }
 
 // passRewrites adds the list of an epoch, whose journal is about to be removed, to that of the epoch before.
-func passRewrites(d disk, place int, from, to job.Epoch) error {
-	log, err := readRewrites(in(place, epochName(from)))
+func passRewrites(d vfs.Disk, place int, from, to job.Epoch) error {
+	log, err := readRewrites(vfs.PathIn(place, store.EpochName(from)))
 	if err != nil {
 		return err
 	}
-	return appendRewrites(d, in(place, epochName(to)), log)
+	return appendRewrites(d, vfs.PathIn(place, store.EpochName(to)), log)
 }
 
 // recordRewrites compares the restored files with their records. It comes last, as each name that a file gets changes
 // its ctime.
 func (p *player) recordRewrites() error {
-	replaces := map[fileID]fileID{}
-	for old, now := range p.index.again {
+	replaces := map[vfs.ID]vfs.ID{}
+	for old, now := range p.index.Again {
 		replaces[now] = old
 	}
 	var log []fileid.Rewrite
 	for _, id := range slices.Sorted(maps.Keys(p.restored)) {
-		a, first := p.index.inodes[id], id
+		a, first := p.index.Inodes[id], id
 		for replaces[first] != "" {
 			first = replaces[first]
 		}
-		f, err := p.e.v.at(unix.AT_FDCWD).stat(p.restored[id], unix.AT_STATX_FORCE_SYNC)
-		if err != nil && !leadsNowhere(err) {
+		f, err := p.e.Volume.At(unix.AT_FDCWD).Stat(p.restored[id], unix.AT_STATX_FORCE_SYNC)
+		if err != nil && !vfs.LeadsNowhere(err) {
 			return fmt.Errorf("%s: %w", p.restored[id], err)
 		}
-		if a.ino == 0 || f.id != id {
+		if a.Ino == 0 || f.ID != id {
 			continue
 		}
 		r := fileid.Rewrite{WasHandle: string(first), NowHandle: string(id)}
-		r.Was = fileid.Status{ID: fileid.ID{Ino: a.ino}, Ctime: a.ctime, Mtime: a.mtime.Nano()}
-		r.Now = fileid.Status{ID: fileid.ID{Ino: f.st.Ino}, Ctime: f.ctime(), Mtime: f.stamp().Mtime}
+		r.Was = fileid.Status{ID: fileid.ID{Ino: a.Ino}, Ctime: a.Ctime, Mtime: a.Mtime.Nano()}
+		r.Now = fileid.Status{ID: fileid.ID{Ino: f.Stat.Ino}, Ctime: f.Ctime(), Mtime: f.Stamp().Mtime}
 		if r.Was.Mtime != r.Now.Mtime { // it is not as at the epoch
 			r.Was.Ctime = 0
 		}
@@ -97,5 +99,5 @@ func (p *player) recordRewrites() error {
 			log = append(log, r)
 		}
 	}
-	return appendRewrites(p.disk, in(p.e.dir.fd, ""), log)
+	return appendRewrites(p.disk, vfs.PathIn(p.e.Dir.FD, ""), log)
 }

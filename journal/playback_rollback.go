@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/gate"
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 // errUnknownEpoch says that there is no journal of the epoch to return to.
@@ -17,13 +18,13 @@ var errUnknownEpoch = errors.New("no journal of that epoch")
 // rollback examines and restores the files of one volume. Unless a method says otherwise, all processes of the job
 // are frozen, or have ended.
 type rollback struct {
-	v   *diskVolume
-	all diskVolumes
+	v   *store.Volume
+	all store.Volumes
 	on  job.OnConflict
 }
 
 // newRollback returns the rollback of v, which is one of all. on is the user's choice for files that others have changed.
-func newRollback(v *diskVolume, all diskVolumes, on job.OnConflict) rollback {
+func newRollback(v *store.Volume, all store.Volumes, on job.OnConflict) rollback {
 	return rollback{v, all, on}
 }
 
@@ -37,13 +38,13 @@ func (r rollback) run(ctx context.Context, mark *os.File, to job.Epoch) ([]job.N
 // playTo plays the epochs back one by one, newest first. Until it succeeds, mark records that the
 // playback is unfinished.
 func (r rollback) playTo(ctx context.Context, mark *os.File, to job.Epoch, on job.OnConflict) (notes []job.Note, err error) {
-	gate.Dir{FD: r.v.peers.fd, Remote: r.v.remote}.Reset()
-	all, err := r.v.epochs()
+	gate.Dir{FD: r.v.Peers.FD, Remote: r.v.Remote}.Reset()
+	all, err := r.v.Epochs()
 	if err != nil {
 		return nil, err
 	}
 	if !slices.Contains(all, to) { // it was given up while we waited
-		return nil, errors.Join(errUnknownEpoch, r.v.disk.truncate(mark, 0))
+		return nil, errors.Join(errUnknownEpoch, r.v.Disk.Truncate(mark, 0))
 	}
 	pl, err := r.plan(ctx, to, on)
 	if err != nil {
@@ -66,19 +67,19 @@ func (r rollback) playTo(ctx context.Context, mark *os.File, to job.Epoch, on jo
 			return notes, fmt.Errorf("epoch %d: %w", n, err)
 		}
 	}
-	if err := r.v.retire(); err != nil {
+	if err := r.v.Retire(); err != nil {
 		return notes, err
 	}
-	return notes, r.v.disk.truncate(mark, 0)
+	return notes, r.v.Disk.Truncate(mark, 0)
 }
 
 // play restores the state of one epoch, starting from the state of the next.
 func (r rollback) play(ctx context.Context, pl *plan, n job.Epoch, keep bool) ([]string, error) {
-	e, err := r.v.open(n)
+	e, err := r.v.Open(n)
 	if err != nil {
 		return nil, err
 	}
-	defer e.close()
+	defer e.Close()
 	p := newPlayer(ctx, e, pl)
 	if err := p.run(); err != nil {
 		return p.notes, err
@@ -87,33 +88,33 @@ func (r rollback) play(ctx context.Context, pl *plan, n job.Epoch, keep bool) ([
 		return p.notes, discardPlayed(e, n, p.notes)
 	}
 	// The records remain valid.
-	for _, sub := range []string{files, copying} {
-		if err := r.v.discard(e.dir.fd, sub); err != nil {
+	for _, sub := range []string{store.Files, store.Copying} {
+		if err := r.v.Discard(e.Dir.FD, sub); err != nil {
 			return p.notes, err
 		}
-		if err := r.v.disk.mkdir(e.dir.fd, sub); err != nil {
-			return p.notes, err
-		}
-	}
-	gate.Contention{Dir: gate.Dir{FD: e.dir.fd, Remote: r.v.remote}}.Reset()
-	if !r.v.alone && !r.v.found { // before other nodes come
-		if err := r.v.withRoom(e.table.UseLinks); err != nil {
+		if err := r.v.Disk.Mkdir(e.Dir.FD, sub); err != nil {
 			return p.notes, err
 		}
 	}
-	return p.notes, e.restartEvidence()
+	gate.Contention{Dir: gate.Dir{FD: e.Dir.FD, Remote: r.v.Remote}}.Reset()
+	if !r.v.Alone && !r.v.Found { // before other nodes come
+		if err := r.v.WithRoom(e.Table.UseLinks); err != nil {
+			return p.notes, err
+		}
+	}
+	return p.notes, e.RestartEvidence()
 }
 
 // discardPlayed removes the journal of epoch n after its playback. A file that it could not restore is also wrong for
 // the previous epoch, which therefore takes over the notes of the playback: a later attempt has to repeat them.
-func discardPlayed(e *diskEpoch, n job.Epoch, notes []string) error {
-	v := e.v
-	all, err := v.epochs()
+func discardPlayed(e *store.Epoch, n job.Epoch, notes []string) error {
+	v := e.Volume
+	all, err := v.Epochs()
 	if i := slices.Index(all, n); i > 0 {
-		err = errors.Join(e.passLosses(all[i-1], notes), passRewrites(v.disk, v.place.fd, n, all[i-1]))
+		err = errors.Join(e.PassLosses(all[i-1], notes), passRewrites(v.Disk, v.Place.FD, n, all[i-1]))
 	}
 	if err != nil {
 		return err
 	}
-	return v.discard(v.place.fd, epochName(n))
+	return v.Discard(v.Place.FD, store.EpochName(n))
 }

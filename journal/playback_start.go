@@ -5,42 +5,48 @@ import (
 	"io"
 	"os"
 	"slices"
+
+	"github.com/lampause/lampause/journal/internal/planner"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // resetToStart reports whether somebody has put a file back as it was at epoch 0, as a batch script does
 // that prepares its files in every run. Nothing of the job's is in it then.
-func (s *survey) resetToStart(id fileID) bool {
+func (s *survey) resetToStart(id vfs.ID) bool {
 	f, here := s.present[id]
-	if !here || s.layers[0].e.n != 0 {
+	if !here || s.layers[0].e.N != 0 {
 		return false
 	}
 	e := s.layers[0].e
-	if a, noted := s.layers[0].index.inodes[id]; !noted || a.size != f.stamp().Size {
+	if a, noted := s.layers[0].index.Inodes[id]; !noted || a.Size != f.Stamp().Size {
 		return false
 	}
-	if slices.ContainsFunc(s.layers, func(l *layer) bool { return l.e.has(record(blocks, id)) || l.e.has(record(losses, id)) }) {
+	if slices.ContainsFunc(s.layers, func(l *layer) bool {
+		return l.e.Has(store.Record(store.Blocks, id)) || l.e.Has(store.Record(store.Losses, id))
+	}) {
 		return false
 	}
-	if e.has(record(contents, id)) {
-		was := headDigest(in(e.dir.fd, record(contents, id)), f.stamp().Size)
-		return was != "" && was == headDigest(f.path, f.stamp().Size)
+	if e.Has(store.Record(store.Contents, id)) {
+		was := headDigest(vfs.PathIn(e.Dir.FD, store.Record(store.Contents, id)), f.Stamp().Size)
+		return was != "" && was == headDigest(f.path, f.Stamp().Size)
 	}
-	return !slices.ContainsFunc(s.layers, func(l *layer) bool { return l.e.has(record(contents, id)) }) // the job has only appended
+	return !slices.ContainsFunc(s.layers, func(l *layer) bool { return l.e.Has(store.Record(store.Contents, id)) }) // the job has only appended
 }
 
 // adoptRecreated is for a script that removes a file before it puts it back as it was at epoch 0: the new file
 // takes over the records of the old one. It reports whether there was such a file; the survey is then out of date.
 func (s *survey) adoptRecreated(found []conflict) (adopted bool, err error) {
 	first := s.layers[0]
-	for i := 1; i < len(found) && first.e.n == 0; i++ {
+	for i := 1; i < len(found) && first.e.N == 0; i++ {
 		now, old := found[i-1], found[i]
 		f, here := s.present[now.id]
-		size := first.index.inodes[old.id].size
-		if !here || now.Path != old.Path || now.What != wasReplaced || old.What != wasRemoved || f.stamp().Size != size || first.e.hasBlocks(old.id) {
+		size := first.index.Inodes[old.id].Size
+		if !here || now.Path != old.Path || now.What != planner.WasReplaced || old.What != planner.WasRemoved || f.Stamp().Size != size || first.e.HasBlocks(old.id) {
 			continue
 		}
-		if was := headDigest(in(first.e.dir.fd, record(contents, old.id)), size); was != "" && was == headDigest(f.path, size) {
-			if err := s.v.takeOver(old.id, now.id); err != nil {
+		if was := headDigest(vfs.PathIn(first.e.Dir.FD, store.Record(store.Contents, old.id)), size); was != "" && was == headDigest(f.path, size) {
+			if err := s.v.TakeOver(old.id, now.id); err != nil {
 				return false, err
 			}
 			adopted = true

@@ -15,6 +15,10 @@ import (
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/access"
+	"github.com/lampause/lampause/journal/internal/outside"
+	"github.com/lampause/lampause/journal/internal/planner"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // Beside the epochs.
@@ -32,7 +36,7 @@ const (
 
 // hasWrittenLog is false where a release that records no accesses witnesses the job.
 func (s *survey) hasWrittenLog() bool {
-	logs, _ := s.v.links(writtenLog)
+	logs, _ := s.v.Links(store.WrittenLog)
 	return len(logs) > 0
 }
 
@@ -45,13 +49,13 @@ const (
 
 // outlived reports whether a file was written long after the job's last heartbeat.
 func (s *survey) outlived(f located) bool {
-	return s.tracked && time.Unix(min(f.st.Mtime.Sec, f.st.Ctime.Sec), 0).Sub(s.alive) > heartbeatLost
+	return s.tracked && time.Unix(min(f.Stat.Mtime.Sec, f.Stat.Ctime.Sec), 0).Sub(s.alive) > heartbeatLost
 }
 
 // editedAfterMove reports whether a new file that the job has moved out of its directories was written after the
 // job had ended. Nothing else shows who wrote to it there.
 func (s *survey) editedAfterMove(f located) bool {
-	return !s.v.covers(f.path) && !s.history(f.id).old && time.Unix(f.st.Mtime.Sec, 0).Sub(s.alive) > heartbeatEvery+time.Second
+	return !s.v.Covers(f.path) && !s.history(f.ID).old && time.Unix(f.Stat.Mtime.Sec, 0).Sub(s.alive) > heartbeatEvery+time.Second
 }
 
 // stopRecord is how a job left its files.
@@ -60,24 +64,24 @@ type stopRecord struct {
 }
 
 type stoppedFile struct {
-	Path    []byte `json:"path"` // need not be UTF-8
-	ID      fileID `json:"id"`
-	Stamp   stamp  `json:"stamp"`
-	Mode    uint32 `json:"mode"`
-	Samples string `json:"samples,omitempty"`
-	Copied  bool   `json:"copied,omitempty"`
+	Path    []byte    `json:"path"` // need not be UTF-8
+	ID      vfs.ID    `json:"id"`
+	Stamp   vfs.Stamp `json:"stamp"`
+	Mode    uint32    `json:"mode"`
+	Samples string    `json:"samples,omitempty"`
+	Copied  bool      `json:"copied,omitempty"`
 }
 
 // recordStop records how the stopped job has left its files, unless there is such a record.
 func (r rollback) recordStop(ctx context.Context) error {
-	if f, err := r.v.lookFresh(r.v.place.fd, stopDir); err != nil || f.id != nothing || r.v.isPlaying() {
+	if f, err := r.v.LookFresh(r.v.Place.FD, stopDir); err != nil || f.ID != vfs.Nothing || r.v.IsPlaying() {
 		return err
 	}
 	paths, err := r.pathsOfJob(ctx)
 	if err != nil || len(paths) == 0 {
 		return err
 	}
-	if err := unix.Mkdirat(r.v.place.fd, stopDir, 0o700); errors.Is(err, unix.EEXIST) {
+	if err := unix.Mkdirat(r.v.Place.FD, stopDir, 0o700); errors.Is(err, unix.EEXIST) {
 		return nil // another node was quicker
 	} else if err != nil {
 		return err
@@ -89,17 +93,17 @@ func (r rollback) recordStop(ctx context.Context) error {
 			continue
 		}
 		seen[p] = true
-		f, err := r.v.lookFresh(unix.AT_FDCWD, p)
-		if err != nil || !f.is(unix.S_IFREG) {
+		f, err := r.v.LookFresh(unix.AT_FDCWD, p)
+		if err != nil || !f.Is(unix.S_IFREG) {
 			continue
 		}
-		was := stoppedFile{Path: []byte(p), ID: f.id, Stamp: f.stamp(), Mode: uint32(f.st.Mode) & 0o7777}
+		was := stoppedFile{Path: []byte(p), ID: f.ID, Stamp: f.Stamp(), Mode: uint32(f.Stat.Mode) & 0o7777}
 		if len(rec.Files) < mostExamined {
 			was.examine(r.v, &budget)
 		}
 		rec.Files = append(rec.Files, was)
 	}
-	return statefile.ReplaceJSON(in(r.v.place.fd, stopList), rec)
+	return statefile.ReplaceJSON(vfs.PathIn(r.v.Place.FD, stopList), rec)
 }
 
 // pathsOfJob lists the files of the job, recent ones first.
@@ -112,52 +116,52 @@ func (r rollback) pathsOfJob(ctx context.Context) (paths []string, err error) {
 	if len(s.layers) == 0 {
 		return nil, nil
 	}
-	logs, err := r.v.links(writtenLog)
+	logs, err := r.v.Links(store.WrittenLog)
 	for _, name := range logs {
-		text, failed := os.ReadFile(in(r.v.place.fd, name))
+		text, failed := os.ReadFile(vfs.PathIn(r.v.Place.FD, name))
 		paths, err = append(paths, strings.Split(string(text), "\x00")...), errors.Join(err, failed)
 	}
 	last := s.layers[len(s.layers)-1]
 	for id, f := range s.present {
 		_, held := last.holdings[id]
-		if recent := last.accesses[id].State != access.None || !s.tracked; held || recent || r.v.isResult(f.path) && s.history(id).written {
+		if recent := last.accesses[id].State != access.None || !s.tracked; held || recent || r.v.IsResult(f.path) && s.history(id).written {
 			paths = append(paths, f.path)
 		}
 	}
 	for _, hold := range last.holdings {
-		paths = append(paths, hold.path)
+		paths = append(paths, hold.Path)
 	}
 	for i := range paths {
-		paths[i] = r.v.follow(paths[i])
+		paths[i] = r.v.Follow(paths[i])
 	}
 	slices.Reverse(paths)
-	return slices.DeleteFunc(paths, func(p string) bool { return !r.v.covers(p) }), err
+	return slices.DeleteFunc(paths, func(p string) bool { return !r.v.Covers(p) }), err
 }
 
 // examine samples a file, and copies it if it is small. Where that fails, every change is a conflict.
-func (was *stoppedFile) examine(v *diskVolume, budget *int64) {
+func (was *stoppedFile) examine(v *store.Volume, budget *int64) {
 	from, err := os.Open(string(was.Path))
 	if err != nil {
 		return
 	}
 	defer from.Close()
 	size := was.Stamp.Size
-	if was.Samples = samplesOf(from, size, 0); size > min(largestAtStop, *budget) || v.space.affords(size) != nil {
+	if was.Samples = store.SamplesOf(from, size, 0); size > min(largestAtStop, *budget) || v.Space.Affords(size) != nil {
 		return
 	}
 	*budget -= size
-	if to, err := v.disk.create(v.place.fd, record(stopDir, was.ID), 0); err == nil {
-		was.Copied = errors.Join(copySparse(to, from, size), to.Truncate(size), to.Close()) == nil
+	if to, err := v.Disk.Create(v.Place.FD, store.Record(stopDir, was.ID), 0); err == nil {
+		was.Copied = errors.Join(vfs.CopySparse(to, from, size), to.Truncate(size), to.Close()) == nil
 	}
 }
 
 // dropStop discards the record of a stop: the job runs again.
-func dropStop(v *diskVolume) error {
-	_ = unix.UtimesNanoAt(v.place.fd, counter, nil, 0) // its first heartbeat
-	for _, name := range []string{stopDir, outsideStop} {
-		f, err := v.lookFresh(v.place.fd, name)
-		if err == nil && f.id != nothing {
-			err = v.discard(v.place.fd, name)
+func dropStop(v *store.Volume) error {
+	_ = unix.UtimesNanoAt(v.Place.FD, store.Counter, nil, 0) // its first heartbeat
+	for _, name := range []string{stopDir, outside.StopLog} {
+		f, err := v.LookFresh(v.Place.FD, name)
+		if err == nil && f.ID != vfs.Nothing {
+			err = v.Discard(v.Place.FD, name)
 		}
 		if err != nil {
 			return err
@@ -168,53 +172,53 @@ func dropStop(v *diskVolume) error {
 
 // readStop returns the record of the last stop, which is empty if the job has run since.
 func (r rollback) readStop() (rec stopRecord, err error) {
-	text, err := os.ReadFile(in(r.v.place.fd, stopList))
-	if vanished(err) || r.v.isPlaying() {
+	text, err := os.ReadFile(vfs.PathIn(r.v.Place.FD, stopList))
+	if vfs.Vanished(err) || r.v.IsPlaying() {
 		return rec, nil
 	}
 	if err == nil {
-		err = placeFormat.Unmarshal(path.Join(r.v.place.path, stopList), text, &rec)
+		err = store.PlaceFormat.Unmarshal(path.Join(r.v.Place.Path, stopList), text, &rec)
 	}
 	for i := range rec.Files {
-		rec.Files[i].Path = []byte(r.v.follow(string(rec.Files[i].Path)))
+		rec.Files[i].Path = []byte(r.v.Follow(string(rec.Files[i].Path)))
 	}
-	rec.Files = slices.DeleteFunc(rec.Files, func(f stoppedFile) bool { return job.Exempt(string(f.Path), r.v.exempt) })
+	rec.Files = slices.DeleteFunc(rec.Files, func(f stoppedFile) bool { return job.Exempt(string(f.Path), r.v.Exempt) })
 	return rec, err
 }
 
 // copy returns the contents at the stop, and whether they were kept.
-func (was stoppedFile) copy(v *diskVolume) ([]byte, bool) {
-	text, err := os.ReadFile(in(v.place.fd, record(stopDir, was.ID)))
+func (was stoppedFile) copy(v *store.Volume) ([]byte, bool) {
+	text, err := os.ReadFile(vfs.PathIn(v.Place.FD, store.Record(stopDir, was.ID)))
 	return text, was.Copied && err == nil && int64(len(text)) == was.Stamp.Size
 }
 
 // compare says what has happened to a file since the stop; "" if its contents are the same.
-func (was stoppedFile) compare(v *diskVolume) (now file, what string) {
-	now, err := v.lookFresh(unix.AT_FDCWD, string(was.Path))
+func (was stoppedFile) compare(v *store.Volume) (now vfs.File, what string) {
+	now, err := v.LookFresh(unix.AT_FDCWD, string(was.Path))
 	switch {
-	case err != nil || now.id == nothing:
-		return now, wasRemoved
-	case now.id == was.ID && !v.differ(was.Stamp, now.stamp()):
+	case err != nil || now.ID == vfs.Nothing:
+		return now, planner.WasRemoved
+	case now.ID == was.ID && !v.Differ(was.Stamp, now.Stamp()):
 		return now, ""
 	}
 	switch verdict := was.compareContents(v, now); {
 	case verdict == filever.Same:
 		return now, ""
-	case now.id != was.ID:
-		return now, wasReplaced
+	case now.ID != was.ID:
+		return now, planner.WasReplaced
 	case verdict == filever.Appended:
-		return now, wasAppended
+		return now, planner.WasAppended
 	}
-	return now, wasChanged
+	return now, planner.WasChanged
 }
 
 // asLeft gives a file the time that it had at the stop, if only that has changed.
-func (s *survey) asLeft(f file) file {
+func (s *survey) asLeft(f vfs.File) vfs.File {
 	for _, was := range s.stop.Files[:min(len(s.stop.Files), mostExamined)] {
-		if was.ID == f.id && was.Stamp != f.stamp() && was.Stamp.Size == f.stamp().Size && was.Copied {
-			if now, what := was.compare(s.v); what == "" && now.id == f.id {
+		if was.ID == f.ID && was.Stamp != f.Stamp() && was.Stamp.Size == f.Stamp().Size && was.Copied {
+			if now, what := was.compare(s.v); what == "" && now.ID == f.ID {
 				t := unix.NsecToTimespec(was.Stamp.Mtime)
-				f.st.Mtime.Sec, f.st.Mtime.Nsec = t.Sec, uint32(t.Nsec)
+				f.Stat.Mtime.Sec, f.Stat.Mtime.Nsec = t.Sec, uint32(t.Nsec)
 			}
 		}
 	}
@@ -222,16 +226,16 @@ func (s *survey) asLeft(f file) file {
 }
 
 // compareContents goes by the copy, or else by the samples, if all were read and it is still the same file.
-func (was stoppedFile) compareContents(v *diskVolume, now file) filever.Verdict {
+func (was stoppedFile) compareContents(v *store.Volume, now vfs.File) filever.Verdict {
 	old, kept := was.copy(v)
 	then := filever.Version{Size: was.Stamp.Size, Mtime: was.Stamp.Mtime, Sum: was.Samples, Whole: kept}
-	sum := func(f *os.File, size int64) (string, error) { return samplesOf(f, size, 0), nil }
+	sum := func(f *os.File, size int64) (string, error) { return store.SamplesOf(f, size, 0), nil }
 	switch {
-	case !now.is(unix.S_IFREG), !kept && (now.id != was.ID || was.Samples == "" || strings.Contains(was.Samples, "-")):
+	case !now.Is(unix.S_IFREG), !kept && (now.ID != was.ID || was.Samples == "" || strings.Contains(was.Samples, "-")):
 		return filever.Unknown
 	case kept:
 		then.Sum, sum = string(old), func(f *os.File, _ int64) (string, error) {
-			err := readPadded(f, old, 0)
+			err := vfs.ReadPadded(f, old, 0)
 			return string(old), err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/filever"
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 // TestSamplesAfterStop: without a copy, samples show that a file was appended to, but not that it is the same.
@@ -23,17 +24,17 @@ func TestSamplesAfterStop(t *testing.T) {
 		"appended to":      {"more", false, filever.Appended},
 		"samples not read": {"more", true, filever.Unknown},
 	} {
-		v, path := newDiskVolume(&environment{}, 0), filepath.Join(t.TempDir(), "f")
+		v, path := store.NewVolume(&store.Env{}, 0), filepath.Join(t.TempDir(), "f")
 		formattest.Must(t, os.WriteFile(path, []byte("old"), 0o600))
-		then, err := v.lookFresh(unix.AT_FDCWD, path)
+		then, err := v.LookFresh(unix.AT_FDCWD, path)
 		formattest.Must(t, err)
-		was := stoppedFile{Path: []byte(path), ID: then.id, Stamp: then.stamp()}
+		was := stoppedFile{Path: []byte(path), ID: then.ID, Stamp: then.Stamp()}
 		was.examine(v, new(int64))
 		if was.Stamp.Mtime--; c.unread {
-			was.Samples = strings.TrimSpace(strings.Repeat("- ", sampleCount))
+			was.Samples = strings.TrimSpace(strings.Repeat("- ", store.SampleCount))
 		}
 		formattest.Must(t, os.WriteFile(path, []byte("old"+c.added), 0o600))
-		now, err := v.lookFresh(unix.AT_FDCWD, path)
+		now, err := v.LookFresh(unix.AT_FDCWD, path)
 		formattest.Must(t, err)
 		if got := was.compareContents(v, now); got != c.want {
 			t.Errorf("%s: verdict %d, want %d", name, got, c.want)

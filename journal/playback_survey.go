@@ -15,17 +15,20 @@ import (
 	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/access"
+	"github.com/lampause/lampause/journal/internal/outside"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // survey is what the journals from an epoch on say about the job's files, and how those are now. Taking
 // it changes no file.
 type survey struct {
-	v        *diskVolume
-	logs     outsideReader
+	v        *store.Volume
+	logs     outside.Logs
 	layers   []*layer // oldest first
-	present  map[fileID]located
-	dirs     map[fileID]string       // paths of the directories that were walked
-	makers   map[fileID]aside.Writer // of what has the job's names and is no regular file
+	present  map[vfs.ID]located
+	dirs     map[vfs.ID]string       // paths of the directories that were walked
+	makers   map[vfs.ID]aside.Writer // of what has the job's names and is no regular file
 	tracked  bool                    // every write access of the job to an older file has evidence
 	complete bool                    // so has every file that it created
 	alive    time.Time               // the last heartbeat
@@ -35,18 +38,18 @@ type survey struct {
 
 // located is a regular file at a name that the job has touched.
 type located struct {
-	file
+	vfs.File
 	path string
 }
 
 // layer is the journal of one epoch, with its records read.
 type layer struct {
 	*player
-	accesses  map[fileID]access.Verdict
-	holdings  map[fileID]holding
-	shared    map[fileID]string
-	ends      map[fileID]uint32 // endsOf the files that the job has appended to, as it found them
-	chmods    map[fileID]bool
+	accesses  map[vfs.ID]access.Verdict
+	holdings  map[vfs.ID]store.Holding
+	shared    map[vfs.ID]string
+	ends      map[vfs.ID]uint32 // store.EndsOf the files that the job has appended to, as it found them
+	chmods    map[vfs.ID]bool
 	tracks    bool
 	lacksMade bool // accesses has regular files only, as in format 1
 
@@ -56,17 +59,17 @@ type layer struct {
 
 // survey reads the journals from an epoch on. The caller closes the result.
 func (r rollback) survey(ctx context.Context, from job.Epoch) (*survey, error) {
-	s := &survey{v: r.v, present: map[fileID]located{}, dirs: map[fileID]string{}, makers: map[fileID]aside.Writer{}, tracked: !r.v.isPlaying(), complete: true}
-	s.logs = newOutsideReader(r.v, r.all, r.on)
-	if len(r.v.followed) > 0 {
+	s := &survey{v: r.v, present: map[vfs.ID]located{}, dirs: map[vfs.ID]string{}, makers: map[vfs.ID]aside.Writer{}, tracked: !r.v.IsPlaying(), complete: true}
+	s.logs = outside.LogsOf(r.v, r.all, r.on)
+	if len(r.v.Followed) > 0 {
 		s.imaged = imagedSince(r.all, r.on, from)
 	}
-	beat, err := fresh(r.v.place.fd, counter)
+	beat, err := vfs.StatFresh(r.v.Place.FD, store.Counter)
 	s.alive, s.tracked = time.Unix(beat.Mtime.Sec, 0), s.tracked && err == nil
 	if s.stop, err = r.readStop(); err != nil {
 		return nil, err
 	}
-	all, err := r.v.epochs()
+	all, err := r.v.Epochs()
 	for _, n := range all {
 		if n >= from && err == nil {
 			err = s.load(ctx, n)
@@ -74,7 +77,7 @@ func (r rollback) survey(ctx context.Context, from job.Epoch) (*survey, error) {
 	}
 	for _, l := range s.layers {
 		if err == nil {
-			err = l.eachTop(func(d folder) error { return s.walk(ctx, d) })
+			err = l.eachTop(func(d vfs.Dir) error { return s.walk(ctx, d) })
 		}
 	}
 	if err != nil {
@@ -82,7 +85,7 @@ func (r rollback) survey(ctx context.Context, from job.Epoch) (*survey, error) {
 		return nil, err
 	}
 	if !s.tracked || !s.complete {
-		maps.DeleteFunc(s.makers, func(_ fileID, maker aside.Writer) bool { return maker == aside.Other })
+		maps.DeleteFunc(s.makers, func(_ vfs.ID, maker aside.Writer) bool { return maker == aside.Other })
 	}
 	if s.tracked {
 		s.adopt()
@@ -94,53 +97,53 @@ func (r rollback) survey(ctx context.Context, from job.Epoch) (*survey, error) {
 
 func (s *survey) close() {
 	for _, l := range s.layers {
-		l.e.close()
+		l.e.Close()
 	}
 }
 
 func (s *survey) load(ctx context.Context, n job.Epoch) error {
-	e, err := s.v.open(n)
+	e, err := s.v.Open(n)
 	if err != nil {
 		return err
 	}
 	l := &layer{
-		player: newPlayer(ctx, e, nil), accesses: map[fileID]access.Verdict{}, holdings: map[fileID]holding{},
-		shared: map[fileID]string{}, chmods: map[fileID]bool{}, ends: map[fileID]uint32{}, corrected: map[string]string{},
+		player: newPlayer(ctx, e, nil), accesses: map[vfs.ID]access.Verdict{}, holdings: map[vfs.ID]store.Holding{},
+		shared: map[vfs.ID]string{}, chmods: map[vfs.ID]bool{}, ends: map[vfs.ID]uint32{}, corrected: map[string]string{},
 	}
 	s.layers = append(s.layers, l)
 	err = errors.Join(l.load(),
-		l.index.records(holdings, func(id fileID, text string) { l.holdings[id] = parseHolding(text) }),
-		l.index.records(shared, func(id fileID, text string) { l.shared[id] = text }),
-		l.index.records(chmods, func(id fileID, _ string) { l.chmods[id] = true }))
-	_, isWatched, _ := e.table.Reread(watched)
+		l.index.Records(store.Holdings, func(id vfs.ID, text string) { l.holdings[id] = store.ParseHolding(text) }),
+		l.index.Records(store.Shared, func(id vfs.ID, text string) { l.shared[id] = text }),
+		l.index.Records(store.Chmods, func(id vfs.ID, _ string) { l.chmods[id] = true }))
+	_, isWatched, _ := e.Table.Reread(store.Watched)
 	switch {
 	case err != nil:
 	case isWatched:
 		l.tracks, err = true, s.judge(l)
-	case e.has(tracked) && s.hasWrittenLog():
+	case e.Has(store.Tracked) && s.hasWrittenLog():
 		l.lacksMade = true
-		l.tracks, err = true, l.index.records(accesses, func(id fileID, text string) { l.accesses[id] = parseAccess(text) })
+		l.tracks, err = true, l.index.Records(store.Accesses, func(id vfs.ID, text string) { l.accesses[id] = store.ParseAccess(text) })
 	}
-	s.tracked = s.tracked && l.index.whole && l.tracks
+	s.tracked = s.tracked && l.index.Whole && l.tracks
 	return err
 }
 
 // judge reads the sessions of a layer.
 func (s *survey) judge(l *layer) error {
-	evidence, err := readSessions(l.e.dir.fd, ".")
-	if err != nil && !vanished(err) {
+	evidence, err := store.ReadSessions(l.e.Dir.FD, ".")
+	if err != nil && !vfs.Vanished(err) {
 		return err
 	}
 	s.complete = s.complete && evidence.Complete
-	unseen := l.e.has(resumed)
+	unseen := l.e.Has(store.Resumed)
 	for _, name := range evidence.IDs() {
-		id := l.index.now(fileID(name))
-		var atEpoch *stamp
-		if a, old := l.index.inodes[id]; old {
-			atEpoch = new(a.stamp())
+		id := l.index.Now(vfs.ID(name))
+		var atEpoch *vfs.Stamp
+		if a, old := l.index.Inodes[id]; old {
+			atEpoch = new(a.Stamp())
 		}
-		l.ends[id] = evidence.Ends(name, l.index.inodes[id].size)
-		verdict := evidence.Judge(name, atEpoch, s.v.differ)
+		l.ends[id] = evidence.Ends(name, l.index.Inodes[id].Size)
+		verdict := evidence.Judge(name, atEpoch, s.v.Differ)
 		if _, held := l.holdings[id]; held && unseen {
 			continue
 		}
@@ -157,33 +160,33 @@ func (s *survey) judge(l *layer) error {
 }
 
 // walk looks at the names in a directory that the job has touched, and at those below.
-func (s *survey) walk(ctx context.Context, d folder) error {
-	if _, walked := s.dirs[d.id]; walked {
+func (s *survey) walk(ctx context.Context, d vfs.Dir) error {
+	if _, walked := s.dirs[d.ID]; walked {
 		return nil
 	}
-	s.dirs[d.id] = d.path
+	s.dirs[d.ID] = d.Path
 	var touched []string
 	for _, l := range s.layers {
-		created, err := l.index.madeIn(d.id)
+		created, err := l.index.MadeIn(d.ID)
 		if err != nil {
 			return err
 		}
-		touched = slices.AppendSeq(slices.AppendSeq(touched, maps.Keys(l.index.names[d.id])), maps.Keys(created))
+		touched = slices.AppendSeq(slices.AppendSeq(touched, maps.Keys(l.index.Names[d.ID])), maps.Keys(created))
 	}
 	slices.Sort(touched)
 	for _, name := range slices.Compact(touched) {
-		f, err := s.v.lookFresh(d.fd, name)
+		f, err := s.v.LookFresh(d.FD, name)
 		progress.Made()
-		if f.id != nothing && !f.is(unix.S_IFREG) {
-			s.findMaker(f.id)
+		if f.ID != vfs.Nothing && !f.Is(unix.S_IFREG) {
+			s.findMaker(f.ID)
 		}
 		switch {
-		case f.is(unix.S_IFREG):
-			s.present[f.id] = located{s.asLeft(f), path.Join(d.path, name)}
-		case f.is(unix.S_IFDIR) && f.mount == s.v.mount:
-			err = s.layers[0].within(d, name, func(sub folder) error { return s.walk(ctx, sub) })
+		case f.Is(unix.S_IFREG):
+			s.present[f.ID] = located{s.asLeft(f), path.Join(d.Path, name)}
+		case f.Is(unix.S_IFDIR) && f.Mount == s.v.Mount:
+			err = s.layers[0].within(d, name, func(sub vfs.Dir) error { return s.walk(ctx, sub) })
 		}
-		if errors.Is(err, unix.EACCES) || vanished(err) { // what is in there may seem to be gone
+		if errors.Is(err, unix.EACCES) || vfs.Vanished(err) { // what is in there may seem to be gone
 			s.tracked, err = false, nil
 		}
 		if err = errors.Join(err, ctx.Err()); err != nil {
@@ -194,14 +197,14 @@ func (s *survey) walk(ctx context.Context, d folder) error {
 }
 
 // findMaker finds out who has made a directory, a link or the like.
-func (s *survey) findMaker(id fileID) {
+func (s *survey) findMaker(id vfs.ID) {
 	maker := aside.Other
 	for _, l := range s.layers {
 		if _, traced := l.accesses[id]; traced {
 			s.makers[id] = aside.Job
 			return
 		}
-		if _, noted := l.index.inodes[id]; noted || l.lacksMade {
+		if _, noted := l.index.Inodes[id]; noted || l.lacksMade {
 			maker = aside.Unknown
 		}
 	}
@@ -214,46 +217,46 @@ func (s *survey) adopt() {
 		for id, verdict := range l.accesses {
 			f, here := s.present[id]
 			switch {
-			case verdict.Adopted == stamp{} || !here:
+			case verdict.Adopted == vfs.Stamp{} || !here:
 			case s.writtenIn(s.layers[:i], id):
 				l.shared[id] = f.path
-			case f.stamp() == verdict.Adopted:
+			case f.Stamp() == verdict.Adopted:
 				delete(l.accesses, id)
-			case l.e.has(record(contents, id)) || l.e.has(record(blocks, id)) || f.stamp().Size < verdict.Adopted.Size:
+			case l.e.Has(store.Record(store.Contents, id)) || l.e.Has(store.Record(store.Blocks, id)) || f.Stamp().Size < verdict.Adopted.Size:
 				l.shared[id] = f.path
 			default: // the job has appended to their lines
-				l.index.inodes[id], l.ends[id] = l.index.inodes[id].with(verdict.Adopted), 0
-				l.corrected[record(inodes, id)] = l.index.inodes[id].String()
+				l.index.Inodes[id], l.ends[id] = l.index.Inodes[id].With(verdict.Adopted), 0
+				l.corrected[store.Record(store.Inodes, id)] = l.index.Inodes[id].String()
 			}
 		}
 	}
 }
 
-func (s *survey) writtenIn(layers []*layer, id fileID) bool {
+func (s *survey) writtenIn(layers []*layer, id vfs.ID) bool {
 	return slices.ContainsFunc(layers, func(l *layer) bool { return l.accesses[id].State != access.None })
 }
 
 // forgetRead drops the records of files that the job has opened for updating and only read, if others have replaced or
 // removed them: it would have gone on with what it had.
 func (s *survey) forgetRead() {
-	onlyRead := func(id fileID) bool {
+	onlyRead := func(id vfs.ID) bool {
 		return !slices.ContainsFunc(s.layers, func(l *layer) bool {
-			_, noted := l.index.inodes[id]
+			_, noted := l.index.Inodes[id]
 			return noted && (!l.accesses[id].Read || l.chmods[id])
 		}) && !s.removedByJob(id)
 	}
 	for _, l := range s.layers {
-		for dir, in := range l.index.names {
+		for dir, in := range l.index.Names {
 			for name, id := range in {
 				if _, here := s.present[id]; here || !l.accesses[id].Read || s.dirs[dir] == "" || !onlyRead(id) {
 					continue
 				}
-				now, err := s.v.at(unix.AT_FDCWD).look(path.Join(s.dirs[dir], name))
-				if _, touched := l.accesses[now.id]; err != nil || touched {
+				now, err := s.v.At(unix.AT_FDCWD).Look(path.Join(s.dirs[dir], name))
+				if _, touched := l.accesses[now.ID]; err != nil || touched {
 					continue
 				}
-				if !slices.ContainsFunc(s.layers, func(l *layer) bool { return l.index.inodes[now.id].mode != 0 }) {
-					delete(s.present, now.id)
+				if !slices.ContainsFunc(s.layers, func(l *layer) bool { return l.index.Inodes[now.ID].Mode != 0 }) {
+					delete(s.present, now.ID)
 				}
 				l.forget(dir, name)
 			}
@@ -262,10 +265,10 @@ func (s *survey) forgetRead() {
 }
 
 // forget drops the records of a name and its file.
-func (l *layer) forget(dir fileID, name string) {
-	id := l.index.names[dir][name]
-	delete(l.index.names[dir], name)
-	for _, key := range []string{nameRecord(names, dir, name), record(inodes, id), record(contents, id), record(blocks, id), record(samples, id)} {
+func (l *layer) forget(dir vfs.ID, name string) {
+	id := l.index.Names[dir][name]
+	delete(l.index.Names[dir], name)
+	for _, key := range []string{store.NameRecord(store.Names, dir, name), store.Record(store.Inodes, id), store.Record(store.Contents, id), store.Record(store.Blocks, id), store.Record(store.Samples, id)} {
 		l.corrected[key] = ""
 	}
 }
@@ -274,9 +277,9 @@ func (l *layer) forget(dir fileID, name string) {
 func (s *survey) storeCorrections() error {
 	for _, l := range s.layers {
 		for _, key := range slices.Backward(slices.Sorted(maps.Keys(l.corrected))) { // names first
-			change := l.e.table.Remove
+			change := l.e.Table.Remove
 			if text := l.corrected[key]; text != "" {
-				change = func(key string) error { return l.e.table.Set(key, text) }
+				change = func(key string) error { return l.e.Table.Set(key, text) }
 			}
 			if err := change(key); err != nil {
 				return err
@@ -289,7 +292,7 @@ func (s *survey) storeCorrections() error {
 // history is what the journals know of one file.
 type history struct {
 	old     bool           // it was there before the job first touched it
-	before  stamp          // then
+	before  vfs.Stamp      // then
 	written bool           // the job may have written to it since
 	last    access.Verdict // how the job left it
 	shared  bool           // others wrote to it between the job's writes
@@ -301,24 +304,24 @@ func (h *history) closed() bool {
 	return (h.last.State == access.Closed || h.last.State == access.Own) && !h.last.Raced
 }
 
-func (s *survey) history(id fileID) (h history) {
+func (s *survey) history(id vfs.ID) (h history) {
 	unknown := access.Verdict{State: access.Unknown}
 	for _, l := range s.layers {
-		a, noted := l.index.inodes[id]
+		a, noted := l.index.Inodes[id]
 		hold, held := l.holdings[id]
-		h.inPlace = h.inPlace || held && !hold.appends
+		h.inPlace = h.inPlace || held && !hold.Appends
 		// A node that missed this epoch, of an abandoned checkpoint, writes on without a record here.
 		unseen := h.last.State == access.Unknown || h.last.State == access.Open && !held
 		switch {
 		case noted && !h.old && !h.written:
-			h.old, h.before, h.last = true, a.stamp(), access.Verdict{State: access.Closed, Left: a.stamp()}
-		case noted && h.closed() && s.v.differ(h.last.Left, a.stamp()):
+			h.old, h.before, h.last = true, a.Stamp(), access.Verdict{State: access.Closed, Left: a.Stamp()}
+		case noted && h.closed() && s.v.Differ(h.last.Left, a.Stamp()):
 			h.shared = h.shared || s.tracked
 		}
 		if _, ok := l.shared[id]; ok && !unseen && l.tracks {
 			h.shared = true
 		}
-		if now := l.accesses[id]; now.State != access.None && (noted || hold.path == "") {
+		if now := l.accesses[id]; now.State != access.None && (noted || hold.Path == "") {
 			h.written, h.last = true, now
 		}
 		if unseen {
@@ -338,29 +341,29 @@ func (s *survey) rewritten(f located, h history) bool {
 	}
 	var was uint32
 	for i, l := range s.layers {
-		hold, held := l.holdings[f.id]
-		if held && !hold.appends {
+		hold, held := l.holdings[f.ID]
+		if held && !hold.Appends {
 			return false
 		}
-		if was == 0 && l.index.inodes[f.id].stamp() == h.before {
-			if was = l.ends[f.id]; i == 0 && hold.stamp == h.before {
-				was = cmp.Or(was, hold.ends)
+		if was == 0 && l.index.Inodes[f.ID].Stamp() == h.before {
+			if was = l.ends[f.ID]; i == 0 && hold.Stamp == h.before {
+				was = cmp.Or(was, hold.Ends)
 			}
 		}
 		// These are made before a change in place.
-		if slices.ContainsFunc([]string{blocks, samples, losses}, func(kind string) bool { return l.e.has(record(kind, f.id)) }) {
+		if slices.ContainsFunc([]string{store.Blocks, store.Samples, store.Losses}, func(kind string) bool { return l.e.Has(store.Record(kind, f.ID)) }) {
 			return false
 		}
-		if l.e.has(record(contents, f.id)) {
-			now := endsOf(in(l.e.dir.fd, record(contents, f.id)), h.before.Size)
+		if l.e.Has(store.Record(store.Contents, f.ID)) {
+			now := store.EndsOf(vfs.PathIn(l.e.Dir.FD, store.Record(store.Contents, f.ID)), h.before.Size)
 			return was != 0 && now != 0 && now != was
 		}
 	}
-	if was != 0 && f.stamp().Size >= h.before.Size {
-		now := endsOf(f.path, h.before.Size)
+	if was != 0 && f.Stamp().Size >= h.before.Size {
+		now := store.EndsOf(f.path, h.before.Size)
 		return now != 0 && now != was
 	}
-	return f.stamp().Size < h.before.Size
+	return f.Stamp().Size < h.before.Size
 }
 
 // kept lists the files that the job has written and then removed. Their paths are those in a journal.
@@ -368,11 +371,11 @@ func (s *survey) kept() (all []located) {
 	for _, l := range s.layers {
 		for id := range l.accesses {
 			for _, holder := range s.layers {
-				if _, here := s.present[id]; here || !l.index.inodes[id].is(unix.S_IFREG) {
+				if _, here := s.present[id]; here || !l.index.Inodes[id].Is(unix.S_IFREG) {
 					break
 				}
-				if f, err := s.v.lookFresh(holder.e.dir.fd, record(files, id)); err == nil && f.id == id {
-					all = append(all, located{f, in(holder.e.dir.fd, record(files, id))})
+				if f, err := s.v.LookFresh(holder.e.Dir.FD, store.Record(store.Files, id)); err == nil && f.ID == id {
+					all = append(all, located{f, vfs.PathIn(holder.e.Dir.FD, store.Record(store.Files, id))})
 				}
 			}
 		}
@@ -381,36 +384,36 @@ func (s *survey) kept() (all []located) {
 }
 
 // missing returns the former paths of the files that somebody else has taken from their names.
-func (s *survey) missing() map[fileID]string {
-	paths := map[fileID]string{}
+func (s *survey) missing() map[vfs.ID]string {
+	paths := map[vfs.ID]string{}
 	if !s.tracked {
 		return paths
 	}
 	for _, l := range s.layers {
-		for dir, in := range l.index.names {
+		for dir, in := range l.index.Names {
 			for name, id := range in {
-				if _, here := s.present[id]; !here && l.index.inodes[id].is(unix.S_IFREG) && !s.removedByJob(id) {
+				if _, here := s.present[id]; !here && l.index.Inodes[id].Is(unix.S_IFREG) && !s.removedByJob(id) {
 					at, walked := s.dirs[dir]
 					if !walked {
-						at = l.index.pathOf(dir)
+						at = l.index.PathOf(dir)
 					}
 					paths[id] = path.Join(at, name)
 				}
 			}
 		}
 	}
-	maps.DeleteFunc(paths, func(_ fileID, p string) bool { return !s.v.covers(p) })
+	maps.DeleteFunc(paths, func(_ vfs.ID, p string) bool { return !s.v.Covers(p) })
 	return paths
 }
 
-func (s *survey) removedByJob(id fileID) bool {
+func (s *survey) removedByJob(id vfs.ID) bool {
 	for _, l := range s.layers {
-		if kept, err := look(l.e.dir.fd, record(files, id)); err != nil || kept.id != nothing || l.e.has(record(unlinked, id)) {
+		if kept, err := vfs.Look(l.e.Dir.FD, store.Record(store.Files, id)); err != nil || kept.ID != vfs.Nothing || l.e.Has(store.Record(store.Unlinked, id)) {
 			return true
 		}
 	}
-	return slices.ContainsFunc([]string{gone, left}, func(kind string) bool {
-		f, err := look(s.v.place.fd, record(kind, id))
-		return err != nil || f.id != nothing
+	return slices.ContainsFunc([]string{store.Gone, store.Left}, func(kind string) bool {
+		f, err := vfs.Look(s.v.Place.FD, store.Record(kind, id))
+		return err != nil || f.ID != vfs.Nothing
 	})
 }

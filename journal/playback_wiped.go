@@ -4,14 +4,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // imagedSince returns the paths that a restart from an epoch restores, or that the job then creates again.
-func imagedSince(all diskVolumes, on job.OnConflict, from job.Epoch) map[string]bool {
-	if !all[0].found && on == job.ConflictLeave { // a recovery, whose survivors keep their scratch files
+func imagedSince(all store.Volumes, on job.OnConflict, from job.Epoch) map[string]bool {
+	if !all[0].Found && on == job.ConflictLeave { // a recovery, whose survivors keep their scratch files
 		return nil
 	}
-	return all[0].readPaths(from, imagedPrefix)
+	return all[0].ReadPaths(from, store.ImagedPrefix)
 }
 
 // forgetWiped drops the records of missing files that the image restores.
@@ -21,9 +23,9 @@ func (s *survey) forgetWiped() {
 	}
 	wiped := s.missing()
 	for _, l := range s.layers {
-		for dir, in := range l.index.names {
+		for dir, in := range l.index.Names {
 			for name, id := range in {
-				if s.imaged[wiped[id]] && absent(unix.Lstat(wiped[id], &unix.Stat_t{})) {
+				if s.imaged[wiped[id]] && vfs.Absent(unix.Lstat(wiped[id], &unix.Stat_t{})) {
 					l.forget(dir, name)
 				}
 			}

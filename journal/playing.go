@@ -6,10 +6,12 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // ErrPlaying means that a playback is under way, so the journals cannot be removed.
-var ErrPlaying = errPlaying
+var ErrPlaying = store.ErrPlaying
 
 // Finish completes a Back that failed or was killed, for a caller that continues with the files as
 // they are: some exist only in a journal. It does nothing if there was no such Back. All processes
@@ -33,19 +35,19 @@ func (j *Journal) Finish() error {
 
 // remove removes the place, once no file of the job is in it.
 func (v *volume) remove(r rollback) error {
-	if err := v.store.checkVersion(); err != nil {
+	if err := v.store.CheckVersion(); err != nil {
 		return err
 	}
-	parent, err := openFolder(v.store.place.fd, "..")
-	if vanished(err) {
+	parent, err := vfs.OpenDir(v.store.Place.FD, "..")
+	if vfs.Vanished(err) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	defer parent.close()
+	defer parent.Close()
 	mark, err := r.finish()
-	if vanished(err) {
+	if vfs.Vanished(err) {
 		return nil // another node was quicker
 	}
 	if err != nil {
@@ -56,24 +58,24 @@ func (v *volume) remove(r rollback) error {
 	}
 	_ = v.drop(func(job.Epoch) bool { return true }) // atomically: no rollback may use half a journal
 	_ = mark.Close()                                 // a file server keeps what is open
-	_ = v.store.count.Close()
+	_ = v.store.Counter.Close()
 	v.forget()
 	v.written.close()
-	_ = aside.Prune(asideDir(v.store.key, v.store.place.path)) // else more stays than has to
-	aside.Linked(asideDir(v.store.key, v.store.place.path) + ".")
-	if kept, err := list(v.store.place.fd, left); err == nil && len(kept) > 0 {
+	_ = aside.Prune(store.AsideDir(v.store.Key, v.store.Place.Path)) // else more stays than has to
+	aside.Linked(store.AsideDir(v.store.Key, v.store.Place.Path) + ".")
+	if kept, err := vfs.List(v.store.Place.FD, store.Left); err == nil && len(kept) > 0 {
 		return v.removeOthers()
 	}
-	return v.store.disk.removeAll(parent.fd, path.Base(v.store.place.path))
+	return v.store.Disk.RemoveAll(parent.FD, path.Base(v.store.Place.Path))
 }
 
 // removeOthers removes the journals, but not the directory left.
 func (v *volume) removeOthers() error {
-	all, err := list(v.store.place.fd, "")
+	all, err := vfs.List(v.store.Place.FD, "")
 	errs := []error{err}
 	for _, n := range all {
-		if n != left && n != "README" {
-			errs = append(errs, v.store.disk.removeAll(v.store.place.fd, n))
+		if n != store.Left && n != "README" {
+			errs = append(errs, v.store.Disk.RemoveAll(v.store.Place.FD, n))
 		}
 	}
 	return errors.Join(errs...)
@@ -81,9 +83,9 @@ func (v *volume) removeOthers() error {
 
 // isOver records that no playback is outstanding: the job has continued with the files.
 func (v *volume) isOver() error {
-	mark, err := v.store.openFile(playing)
+	mark, err := v.store.OpenFile(store.Playing)
 	if err != nil {
 		return err
 	}
-	return errors.Join(v.store.disk.truncate(mark, 0), mark.Close())
+	return errors.Join(v.store.Disk.Truncate(mark, 0), mark.Close())
 }

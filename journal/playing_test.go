@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 // result is a program that replaced its result since the epoch.
@@ -31,7 +33,7 @@ func result(t *testing.T) (r *rig, want map[string]string) {
 func TestEndWhilePlaying(t *testing.T) {
 	r, want := result(t)
 	player, moved := journalOf(t, r.dir), false
-	player.env.disk.before = func(op string) error {
+	player.env.Disk.Before = func(op string) error {
 		if moved = moved || op == "rename"; !moved {
 			return nil
 		}
@@ -61,7 +63,7 @@ func TestEndAfterKill(t *testing.T) {
 				r, want := result(t)
 				changed := snapshot(t, r.dir)
 				dying := journalOf(t, r.dir)
-				dying.env.disk.before = killAt(at)
+				dying.env.Disk.Before = killAt(at)
 				_, err := dying.Back(t.Context(), 1, "a")
 				killed = errors.Is(err, errKilled)
 				began := !maps.Equal(changed, snapshot(t, r.dir))
@@ -86,7 +88,7 @@ func TestEndTwice(t *testing.T) {
 	other := journalOf(t, r.dir)
 	r.ok(r.j.End())
 	r.ok(other.End())
-	if _, err := os.Stat(r.j.volumes[0].store.place.path); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(r.j.volumes[0].store.Place.Path); !errors.Is(err, os.ErrNotExist) {
 		t.Error(err)
 	}
 }
@@ -99,9 +101,9 @@ func TestEndWhileAnotherNodeEnds(t *testing.T) {
 		other := journalOf(t, r.dir).volumes[0]
 		r.j.wg.Wait()
 		steps = 0
-		r.j.env.disk.before = func(string) error {
+		r.j.env.Disk.Before = func(string) error {
 			if steps++; steps == at {
-				if mark, err := other.store.openFile(playing); err == nil {
+				if mark, err := other.store.OpenFile(store.Playing); err == nil {
 					return mark.Close()
 				}
 			}
@@ -110,7 +112,7 @@ func TestEndWhileAnotherNodeEnds(t *testing.T) {
 		if err := r.j.End(); err != nil {
 			t.Fatalf("step %d: %v", at, err)
 		}
-		if _, err := os.Stat(other.store.place.path); !errors.Is(err, os.ErrNotExist) {
+		if _, err := os.Stat(other.store.Place.Path); !errors.Is(err, os.ErrNotExist) {
 			t.Fatalf("step %d: the journals are still there (%v)", at, err)
 		}
 	}
@@ -139,7 +141,7 @@ func TestEndOnAllNodesAtOnce(t *testing.T) {
 func dieOver(t *testing.T, r *rig) {
 	t.Helper()
 	dying, moved := journalOf(t, r.dir), 0
-	dying.env.disk.before = func(op string) error {
+	dying.env.Disk.Before = func(op string) error {
 		if op == "rename" {
 			moved++
 		}
@@ -199,15 +201,15 @@ func TestLostPlayer(t *testing.T) {
 	at, stop := context.WithCancel(t.Context())
 	stop() // nobody has to wait for the lock
 	for step, killed := 1, true; killed; step++ {
-		r.j.env.disk.before = killAt(step)
+		r.j.env.Disk.Before = killAt(step)
 		mark, err := r.j.rollbackOf(v).markPlaying(at)
 		if killed = errors.Is(err, errKilled); !killed {
 			r.ok(err)
 			r.ok(mark.Close())
 		}
-		if st, err := os.Stat(filepath.Join(v.store.place.path, playing)); err != nil || st.Size() != 7 {
+		if st, err := os.Stat(filepath.Join(v.store.Place.Path, store.Playing)); err != nil || st.Size() != 7 {
 			t.Fatalf("killed at step %d: the epoch is forgotten: %v", step, err)
 		}
 	}
-	r.j.env.disk.before = nil
+	r.j.env.Disk.Before = nil
 }

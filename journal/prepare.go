@@ -11,6 +11,8 @@ import (
 
 	"github.com/lampause/lampause/journal/internal/call"
 	"github.com/lampause/lampause/journal/internal/gate"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // exclusion says which other calls must not be pending beside one.
@@ -59,7 +61,7 @@ func (j *Journal) Prepare(in call.Intent) (call.Result, error) {
 
 func (p *preparation) run() (err error) {
 	for attempts, stale := 0, 0; attempts < mostAttempts; attempts++ {
-		if err = p.attempt(); errors.Is(err, errMoved) || errors.Is(err, unix.ESTALE) {
+		if err = p.attempt(); errors.Is(err, vfs.ErrMoved) || errors.Is(err, unix.ESTALE) {
 			p.repeats = true
 		}
 		var needs exclusion
@@ -78,7 +80,7 @@ func (p *preparation) run() (err error) {
 		case errors.Is(err, errTwoVolumes):
 			p.leave()
 			return p.split()
-		case !errors.Is(err, errMoved):
+		case !errors.Is(err, vfs.ErrMoved):
 			return p.conclude(err)
 		}
 	}
@@ -140,7 +142,7 @@ func (p *preparation) attempt() (err error) {
 	case err != nil:
 		return err
 	case p.from.v == nil && p.coverHeldCache():
-		return errMoved
+		return vfs.ErrMoved
 	case v == nil:
 		return p.outside()
 	}
@@ -149,9 +151,9 @@ func (p *preparation) attempt() (err error) {
 	}
 	if p.j.switches.Load() != switches {
 		p.resolves = false
-		return errMoved
+		return vfs.ErrMoved
 	}
-	p.res.Covered, p.res.Sleeps = true, !v.store.remote
+	p.res.Covered, p.res.Sleeps = true, !v.store.Remote
 	if p.e = v.current(); p.e == nil {
 		v.late.changed(nil)
 		return p.withoutEpoch()
@@ -174,8 +176,8 @@ func (p *preparation) endAttempt(err error) {
 	}
 	if p.e != nil {
 		p.e.close()
-		if p.v.store.space.added.isNotable() { // the program goes on only once it has the room that it may count on
-			p.v.store.space.ease()
+		if p.v.store.Space.Added.IsNotable() { // the program goes on only once it has the room that it may count on
+			p.v.store.Space.Ease()
 		}
 	}
 	p.from.close()
@@ -187,11 +189,11 @@ func (p *preparation) endAttempt(err error) {
 func (p *preparation) changesNewFile() bool {
 	id, mount := identifyVia(p.in.Name.Dir, p.in.Name.Via)
 	for _, v := range p.j.volumes {
-		if id == nothing || v.store.mount != mount || v.store.ids != nil {
+		if id == vfs.Nothing || v.store.Mount != mount || v.store.IDs != nil {
 			continue
 		}
 		if e := v.current(); e != nil {
-			created := e.watcher.Created(string(id)) && !e.store.table.Knows(record(inodes, id)) // an old file may have taken its name
+			created := e.watcher.Created(string(id)) && !e.store.Table.Knows(store.Record(store.Inodes, id)) // an old file may have taken its name
 			if e.close(); created {
 				p.res.Covered = true
 				return true
@@ -208,8 +210,8 @@ var errTwoVolumes = errors.New("the names have different journals")
 // that a job moves in or out are rolled back, too.
 func (p *preparation) resolve() (_ *volume, err error) {
 	if p.from, err = p.find(&p.in.Name, p.in.Follow, p.resolves || p.in.Follow && p.in.Op == call.Link); errors.Is(err, ErrOutside) && p.in.Op == call.Link && p.in.Name.Path == "" {
-		p.from, err = &spot{dirEntry: dirEntry{dir: folder{fd: p.in.Name.Dir}}, lent: true}, nil // O_TMPFILE
-		p.from.dir.id, p.from.dir.mount, _ = identify(p.in.Name.Dir, "")
+		p.from, err = &spot{Entry: vfs.Entry{Dir: vfs.Dir{FD: p.in.Name.Dir}}, lent: true}, nil // O_TMPFILE
+		p.from.Dir.ID, p.from.Dir.Mount, _ = vfs.Identify(p.in.Name.Dir, "")
 	}
 	if err != nil {
 		return nil, err
@@ -221,7 +223,7 @@ func (p *preparation) resolve() (_ *volume, err error) {
 		if p.in.Op == call.Link { // the kernel looks at its source first
 			if failed := p.from.look(false); failed != nil || p.from.slashed {
 				err = ErrOutside
-			} else if p.from.file.id == nothing {
+			} else if p.from.File.ID == vfs.Nothing {
 				err = unix.ENOENT
 			}
 		}
@@ -229,14 +231,14 @@ func (p *preparation) resolve() (_ *volume, err error) {
 	}
 	v := p.from.v
 	switch {
-	case p.from.asCalled().dir.mount != p.to.asCalled().dir.mount:
+	case p.from.asCalled().Dir.Mount != p.to.asCalled().Dir.Mount:
 		return nil, ErrOutside // EXDEV
 	case v == nil && p.to.v == nil:
 		return nil, nil
 	case p.from.uncovered:
-		return nil, &uncoveredError{p.from.dir.path}
+		return nil, &uncoveredError{p.from.Dir.Path}
 	case p.to.uncovered:
-		return nil, &uncoveredError{p.to.dir.path}
+		return nil, &uncoveredError{p.to.Dir.Path}
 	case v == nil:
 		return p.to.v, p.from.within(p.to.v)
 	case p.to.v == nil:
@@ -262,7 +264,7 @@ func (p *preparation) find(name *call.Name, follow, resolves bool) (s *spot, err
 	n := *name
 	if n.Path != "" && !resolves {
 		if s, err = spotAt(n.Dir, n.Path); err == nil {
-			found := s.dir
+			found := s.Dir
 			if err = p.j.classify(s); err == nil && s.v != nil {
 				p.j.dirs.add(key, found, switches)
 			}
@@ -288,7 +290,7 @@ func (p *preparation) find(name *call.Name, follow, resolves bool) (s *spot, err
 	if err != nil {
 		return nil, err
 	}
-	if s.name == "" && (name.Path != "" || p.in.Op != call.Overwrite) { // a checkpoint names those that are open for writing
+	if s.Name == "" && (name.Path != "" || p.in.Op != call.Overwrite) { // a checkpoint names those that are open for writing
 		if named := findOtherName(p.j, s); named != nil {
 			return named, nil
 		}
@@ -337,20 +339,20 @@ func (p *preparation) split() (err error) {
 	return err
 }
 
-// lookAt finds out what the first name leads to. It returns errMoved if that is a link to follow.
+// lookAt finds out what the first name leads to. It returns vfs.ErrMoved if that is a link to follow.
 func (p *preparation) lookAt(s *spot, remote bool) error {
 	if err := s.look(remote); err != nil {
 		return err
 	}
 	switch {
-	case s.opened != 0 && (s.file.id == nothing || s.file.st.Ino != s.opened): // renamed while the call waited
-		return errMoved
+	case s.opened != 0 && (s.File.ID == vfs.Nothing || s.File.Stat.Ino != s.opened): // renamed while the call waited
+		return vfs.ErrMoved
 	case s.slashed && p.in.Op == call.Open: // it fails, as it is none of a directory
 		return ErrOutside
-	case s == p.from && s.file.is(unix.S_IFLNK) && s.name != "" && (p.in.Follow || s.slashed && p.in.Op >= call.Permissions) && p.in.Name.Path != "":
+	case s == p.from && s.File.Is(unix.S_IFLNK) && s.Name != "" && (p.in.Follow || s.slashed && p.in.Op >= call.Permissions) && p.in.Name.Path != "":
 		p.resolves = true
-		return errMoved
-	case s.name != "" && s.file.id == nothing && isRemoved(s.dir.fd, s.dir.path):
+		return vfs.ErrMoved
+	case s.Name != "" && s.File.ID == vfs.Nothing && vfs.IsRemoved(s.Dir.FD, s.Dir.Path):
 		return unix.ENOENT
 	}
 	return nil
@@ -367,13 +369,13 @@ func (p *preparation) withoutEpoch() error {
 	p.res.MayGrow = p.mayGrow()
 	if !p.reuseLeftover(p.from) && p.mustFail() == nil {
 		p.trackScratch()
-		if s := cmp.Or(p.to, p.from); p.to != nil || p.in.Op == call.Open && !updates(p.in.Flags) || s.file.id == nothing {
-			p.v.logWritten(s.path())
+		if s := cmp.Or(p.to, p.from); p.to != nil || p.in.Op == call.Open && !updates(p.in.Flags) || s.File.ID == vfs.Nothing {
+			p.v.logWritten(s.Path())
 		} else if p.in.Op == call.Open && !p.opensOnly() || p.in.Op == call.Overwrite { // no watcher tells whether it is written
-			p.v.writeLog().Wrote(s.path())
+			p.v.writeLog().Wrote(s.Path())
 		}
 		if p.in.Op == call.Unlink || p.in.Op == call.Rename && p.in.Flags != unix.RENAME_EXCHANGE {
-			p.v.writeLog().Removed(p.from.path())
+			p.v.writeLog().Removed(p.from.Path())
 		}
 	}
 	return nil

@@ -73,7 +73,7 @@ func newRace(t *testing.T, seed uint64) *race {
 
 func (w *race) equip() {
 	for _, n := range w.nodes {
-		n.j.volumes[0].store.remote = w.remote
+		n.j.volumes[0].store.Remote = w.remote
 	}
 }
 
@@ -125,7 +125,7 @@ func (w *race) rollBack() {
 		n.start()
 	}
 	w.equip()
-	logs, _ := filepath.Glob(filepath.Join(w.j.volumes[0].store.place.path, "epoch-*", "sessions", "*")) // the pattern is good
+	logs, _ := filepath.Glob(filepath.Join(w.j.volumes[0].store.Place.Path, "epoch-*", "sessions", "*")) // the pattern is good
 	for _, name := range logs {                                                                          // a seed does not repeat its races
 		text, err := os.ReadFile(name)
 		w.Logf("%s: %q, %v", filepath.Base(filepath.Dir(filepath.Dir(name))), bytes.TrimRight(text, "\x00"), err)
@@ -457,11 +457,11 @@ func TestSecondCopyFails(t *testing.T) {
 	first.create("a", "old")
 	w.checkpoint()
 	v := second.j.volumes[0]
-	f, err := v.store.lookFresh(unix.AT_FDCWD, w.path("a"))
+	f, err := v.store.LookFresh(unix.AT_FDCWD, w.path("a"))
 	w.ok(err)
-	second.j.env.largest = 1
+	second.j.env.Largest = 1
 	var unlock gate.Unlock
-	v.inEpoch(func(e *epoch) { unlock = e.store.lockFile(f.id, false) })
+	v.inEpoch(func(e *epoch) { unlock = e.store.LockFile(f.ID, false) })
 	var wg sync.WaitGroup
 	wg.Go(func() { second.create("a", "second") })
 	time.Sleep(50 * time.Millisecond) // until it waits for the lock

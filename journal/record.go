@@ -7,19 +7,21 @@ import (
 
 	"github.com/lampause/lampause/journal/internal/access"
 	"github.com/lampause/lampause/journal/internal/call"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // record saves what the call may change. Every step may be repeated, up to those that tell the watcher.
 //
-// Expected errors: errMoved; an exclusion that the call needs; the errno that it has to fail with.
+// Expected errors: vfs.ErrMoved; an exclusion that the call needs; the errno that it has to fail with.
 func (p *preparation) record() error {
-	s, remote := p.from, p.v.store.remote
-	reopens := p.in.Op == call.Open && !exclusive(p.in.Flags) && remote && p.e.hasVisited(s) && p.e.watcher.Has(s.watched(), s.name)
+	s, remote := p.from, p.v.store.Remote
+	reopens := p.in.Op == call.Open && !call.Exclusive(p.in.Flags) && remote && p.e.hasVisited(s) && p.e.watcher.Has(s.watched(), s.Name)
 	s.mayBeNew = remote && p.in.Op == call.Open && p.in.Flags&unix.O_CREAT != 0 && !p.e.hasVisited(s)
 	if err := p.lookAt(s, remote && !reopens); err != nil {
 		return err
 	}
-	if reopens && s.file.id == nothing {
+	if reopens && s.File.ID == vfs.Nothing {
 		if err := p.lookAt(s, true); err != nil {
 			return err
 		}
@@ -58,22 +60,22 @@ func (p *preparation) record() error {
 // whatever it finds.
 func (p *preparation) mustFail() error {
 	s, creates := p.from, p.in.Op == call.Make || p.in.Op == call.Open && p.in.Flags&unix.O_CREAT != 0
-	switch missing := s.file.id == nothing; {
+	switch missing := s.File.ID == vfs.Nothing; {
 	case s.slashed && creates && p.in.Flags != unix.S_IFDIR, s.slashed && p.in.Op == call.Unlink && p.in.Flags == 0:
 		return ErrOutside
 	case missing && (creates || p.in.Unsure):
 		return nil
 	case missing:
 		return unix.ENOENT
-	case p.in.Op == call.Make, p.in.Op == call.Open && exclusive(p.in.Flags):
+	case p.in.Op == call.Make, p.in.Op == call.Open && call.Exclusive(p.in.Flags):
 		return unix.EEXIST
 	case p.to == nil:
 		return nil
 	case p.in.Op == call.Link && (s.slashed || p.to.slashed):
 		return ErrOutside
-	case p.to.file.id != nothing && (p.in.Op == call.Link || p.in.Flags == unix.RENAME_NOREPLACE):
+	case p.to.File.ID != vfs.Nothing && (p.in.Op == call.Link || p.in.Flags == unix.RENAME_NOREPLACE):
 		return unix.EEXIST
-	case p.to.file.id == nothing && p.in.Op == call.Rename && p.in.Flags == unix.RENAME_EXCHANGE:
+	case p.to.File.ID == vfs.Nothing && p.in.Op == call.Rename && p.in.Flags == unix.RENAME_EXCHANGE:
 		return unix.ENOENT
 	}
 	return nil
@@ -86,8 +88,8 @@ func updates(flags int) bool {
 
 // opensOnly reports whether the call is an open that changes nothing.
 func (p *preparation) opensOnly() bool {
-	f, flags := p.from.file, p.in.Flags
-	return p.in.Op == call.Open && f.id != nothing && !exclusive(flags) && (!f.is(unix.S_IFREG) || flags&(unix.O_ACCMODE|unix.O_TRUNC) == 0)
+	f, flags := p.from.File, p.in.Flags
+	return p.in.Op == call.Open && f.ID != vfs.Nothing && !call.Exclusive(flags) && (!f.Is(unix.S_IFREG) || flags&(unix.O_ACCMODE|unix.O_TRUNC) == 0)
 }
 
 func (p *preparation) open() error {
@@ -95,11 +97,11 @@ func (p *preparation) open() error {
 	writes := flags&unix.O_ACCMODE != unix.O_RDONLY
 	if p.opensOnly() {
 		if p.res.Sleeps = true; e.passThrough(s) { // another file may take the name
-			return errMoved
+			return vfs.ErrMoved
 		}
 		return nil
 	}
-	s.writes = s.file.is(unix.S_IFREG)
+	s.writes = s.File.Is(unix.S_IFREG)
 	if err := e.visit(s); err != nil {
 		return err
 	}
@@ -107,16 +109,16 @@ func (p *preparation) open() error {
 	switch {
 	case flags&unix.O_APPEND != 0:
 		session = access.Appends
-	case updates(flags) && s.file.id != nothing && s.file.st.Size > 0:
+	case updates(flags) && s.File.ID != vfs.Nothing && s.File.Stat.Size > 0:
 		session = access.Update
 	}
 	if flags&unix.O_TRUNC != 0 {
 		session |= access.Emptied
 	}
-	if exclusive(flags) {
+	if call.Exclusive(flags) {
 		session |= access.Exclusive
 	}
-	if s.old && s.file.is(unix.S_IFREG) {
+	if s.old && s.File.Is(unix.S_IFREG) {
 		e.checkOldPart(s, session == access.Appends)
 	}
 	if err := p.keepForOpen(); err != nil {
@@ -132,59 +134,59 @@ func (p *preparation) open() error {
 
 // mayGrow is call.Result.MayGrow. A file that is made for writing alone is filled from beginning to end.
 func (p *preparation) mayGrow() bool {
-	flags, f := p.in.Flags, p.from.file
+	flags, f := p.in.Flags, p.from.File
 	mode := flags & unix.O_ACCMODE
 	inPlace := flags&unix.O_APPEND == 0 && (mode == unix.O_RDWR || mode == unix.O_WRONLY && flags&(unix.O_TRUNC|unix.O_EXCL) == 0)
-	return p.in.Op == call.Open && inPlace && (f.id == nothing || f.is(unix.S_IFREG)) && p.v.store.needsBlocks()
+	return p.in.Op == call.Open && inPlace && (f.ID == vfs.Nothing || f.Is(unix.S_IFREG)) && p.v.store.NeedsBlocks()
 }
 
 // keepForOpen saves what the new descriptor could destroy, or has its writes announced.
 func (p *preparation) keepForOpen() error {
 	s, e, flags := p.from, p.e, p.in.Flags
 	empties := flags&unix.O_TRUNC != 0
-	if !s.old || !s.file.is(unix.S_IFREG) || exclusive(flags) || !empties && !updates(flags) || !e.store.mustCopy(s.file.id) {
+	if !s.old || !s.File.Is(unix.S_IFREG) || call.Exclusive(flags) || !empties && !updates(flags) || !e.store.MustCopy(s.File.ID) {
 		return nil
 	}
 	mode := uint32(unix.W_OK)
 	if flags&unix.O_ACCMODE != unix.O_WRONLY {
 		mode |= unix.R_OK
 	}
-	if err := unix.Faccessat(unix.AT_FDCWD, in(s.dir.fd, s.name), mode, unix.AT_EACCESS); oneFileError(err) && p.in.Caller.Trusts() {
+	if err := unix.Faccessat(unix.AT_FDCWD, vfs.PathIn(s.Dir.FD, s.Name), mode, unix.AT_EACCESS); vfs.OneFileError(err) && p.in.Caller.Trusts() {
 		return ErrOutside // no copy for a call that fails
 	}
 	switch {
-	case !empties && p.v.store.needsBlocks() && p.in.Caller.Watches(e.costOfCopy(s.file)):
+	case !empties && p.v.store.NeedsBlocks() && p.in.Caller.Watches(e.costOfCopy(s.File)):
 		p.res.Watched = true
-		p.v.announce(s.file.id)
+		p.v.announce(s.File.ID)
 		return nil
-	case empties && s.file.takes() > p.j.env.quick && !p.v.store.remote && s.name != "" && p.answers():
+	case empties && s.File.Takes() > p.j.env.Quick && !p.v.store.Remote && s.Name != "" && p.answers():
 		if p.excludes < p.v.everywhere() {
 			return p.v.everywhere()
 		}
 		if p.in.Caller.Commit() && e.putInstead(s) {
 			s.old = false
-			e.watcher.Moving(string(s.file.id), access.Dir{}, "", s.watched())
+			e.watcher.Moving(string(s.File.ID), access.Dir{}, "", s.watched())
 			return s.look(false)
 		}
 	}
-	return e.store.keepContents(&s.dirEntry)
+	return e.store.KeepContents(&s.Entry)
 }
 
 // beginSession tells the watcher of a call that can write to a regular file.
 func (p *preparation) beginSession(s *spot, flags access.Flags, opens bool) {
-	if s.file.id != nothing && !s.file.is(unix.S_IFREG) {
+	if s.File.ID != vfs.Nothing && !s.File.Is(unix.S_IFREG) {
 		return
 	}
-	if s.name == "" || s.v == nil {
+	if s.Name == "" || s.v == nil {
 		flags |= access.Blind
 	}
-	if flags&access.Emptied != 0 && !s.file.last() {
-		p.e.watcher.Linked(string(s.file.id))
+	if flags&access.Emptied != 0 && !s.File.Last() {
+		p.e.watcher.Linked(string(s.File.ID))
 	}
-	session := p.e.watcher.Begin(s.watched(), s.name, s.file.found(), flags, opens)
+	session := p.e.watcher.Begin(s.watched(), s.Name, s.File.Found(), flags, opens)
 	p.call.After(session.Returned)
 	if flags&access.Update == 0 {
-		p.v.logWritten(s.path())
+		p.v.logWritten(s.Path())
 	}
 }
 
@@ -194,22 +196,22 @@ func (p *preparation) make() error {
 		return err
 	}
 	// Paths of pending calls may have led through what had the name before.
-	reused := !s.first && (p.v.store.alone || p.e.store.contention().WasVacated(contended(s)))
+	reused := !s.first && (p.v.store.Alone || p.e.store.Contention().WasVacated(contended(s)))
 	var err error
 	switch kind := p.in.Flags; {
 	case kind == unix.S_IFREG:
 		p.beginSession(s, 0, false)
 		return nil
 	case kind == unix.S_IFLNK:
-		p.v.writeLog().Wrote(s.path())
+		p.v.writeLog().Wrote(s.Path())
 		err = p.arrive(s, reused)
 	case kind == unix.S_IFDIR && reused:
 		err = p.arrive(s, true)
 	}
-	if err == nil && s.file.id == nothing {
-		made, at, name := p.e.watcher.Making(), p.v.store.at(unix.AT_FDCWD), s.path()
+	if err == nil && s.File.ID == vfs.Nothing {
+		made, at, name := p.e.watcher.Making(), p.v.store.At(unix.AT_FDCWD), s.Path()
 		p.call.After(func() {
-			id, _, _ := at.identify(name) // else it is nothing
+			id, _, _ := at.Identify(name) // else it is nothing
 			made(string(id))
 		})
 	}
@@ -222,10 +224,10 @@ func (p *preparation) arrive(s *spot, switches bool) error {
 	switch {
 	case switches && p.excludes < thisNode:
 		return thisNode
-	case p.v.store.alone || p.excludes == allNodes:
+	case p.v.store.Alone || p.excludes == allNodes:
 		return nil
 	}
-	done, ok := p.e.store.contention().Arrive(contended(s))
+	done, ok := p.e.store.Contention().Arrive(contended(s))
 	if !ok {
 		return allNodes
 	}
@@ -235,18 +237,18 @@ func (p *preparation) arrive(s *spot, switches bool) error {
 
 // vacate precedes a call that takes a name from its file.
 func (p *preparation) vacate(s *spot) error {
-	isLink := s.file.is(unix.S_IFLNK)
+	isLink := s.File.Is(unix.S_IFLNK)
 	switch {
 	case isLink && p.excludes < thisNode:
 		return thisNode
-	case !isLink && !s.file.is(unix.S_IFDIR):
+	case !isLink && !s.File.Is(unix.S_IFDIR):
 		return nil
-	case p.v.store.alone:
+	case p.v.store.Alone:
 		return nil
 	}
-	p.e.store.contention().Vacate(contended(s))
+	p.e.store.Contention().Vacate(contended(s))
 	if isLink { // calls follow it without a visit
-		p.e.store.contention().Visit(contended(s))
+		p.e.store.Contention().Visit(contended(s))
 		p.e.watcher.Raced()
 	}
 	return nil
@@ -260,7 +262,7 @@ func (p *preparation) unlink() error {
 	if p.in.Unsure {
 		p.e.watcher.Raced() // a file of another journal may take the name
 	}
-	p.v.writeLog().Removed(s.path())
+	p.v.writeLog().Removed(s.Path())
 	if p.in.Flags != 0 {
 		return nil
 	}
@@ -271,11 +273,11 @@ func (p *preparation) unlink() error {
 func (p *preparation) move() error {
 	from, to, renames := p.from, p.to, p.in.Op == call.Rename
 	exchanges := renames && p.in.Flags == unix.RENAME_EXCHANGE
-	if from.v == nil && renames && !exchanges && isLog(p.j, from.path()) {
+	if from.v == nil && renames && !exchanges && isLog(p.j, from.Path()) {
 		return p.moveLog()
 	}
 	from.renamed, to.renamed = exchanges, renames
-	from.writes = !renames && from.file.is(unix.S_IFREG) // under its new name
+	from.writes = !renames && from.File.Is(unix.S_IFREG) // under its new name
 	if err := p.visitBoth(); err != nil {
 		return err
 	}
@@ -292,7 +294,7 @@ func (p *preparation) move() error {
 		if err = p.arriveFrom(to, from); err == nil {
 			err = p.cross(to, from)
 		}
-	} else if renames && p.in.Flags == 0 && from.file.id != to.file.id && !from.file.is(unix.S_IFDIR) && !from.slashed && !to.slashed {
+	} else if renames && p.in.Flags == 0 && from.File.ID != to.File.ID && !from.File.Is(unix.S_IFDIR) && !from.slashed && !to.slashed {
 		err = p.keepRemoved(to, false)
 	}
 	if err == nil {
@@ -302,14 +304,14 @@ func (p *preparation) move() error {
 		return err
 	}
 	if exchanges {
-		p.e.watcher.Leave(from.file.found().ID, from.watched(), from.name)
-		p.e.watcher.Leave(to.file.found().ID, to.watched(), to.name)
+		p.e.watcher.Leave(from.File.Found().ID, from.watched(), from.Name)
+		p.e.watcher.Leave(to.File.Found().ID, to.watched(), to.Name)
 	}
 	p.moving(from, to)
 	if exchanges {
 		p.moving(to, from)
 	} else if renames {
-		p.v.writeLog().Removed(from.path())
+		p.v.writeLog().Removed(from.Path())
 	}
 	return nil
 }
@@ -317,8 +319,8 @@ func (p *preparation) move() error {
 // visitBoth records the names of a rename or link.
 func (p *preparation) visitBoth() error {
 	if p.leavesToImage(p.from) {
-		p.from.old = p.e.store.has(record(inodes, p.from.file.id))
-	} else if p.from.dir.path != "" {
+		p.from.old = p.e.store.Has(store.Record(store.Inodes, p.from.File.ID))
+	} else if p.from.Dir.Path != "" {
 		if err := p.e.visit(p.from); err != nil {
 			return err
 		}
@@ -326,8 +328,8 @@ func (p *preparation) visitBoth() error {
 	if p.leavesToImage(p.to) {
 		return nil
 	}
-	if p.to.v == nil && isLog(p.j, p.to.path()) {
-		noteHeldLog(p.j, p.to.path())
+	if p.to.v == nil && isLog(p.j, p.to.Path()) {
+		noteHeldLog(p.j, p.to.Path())
 		return nil
 	}
 	return p.e.visit(p.to)
@@ -335,54 +337,54 @@ func (p *preparation) visitBoth() error {
 
 // arriveFrom is arrive for a file that gets another name.
 func (p *preparation) arriveFrom(from, to *spot) error {
-	leads := from.file.is(unix.S_IFDIR) || from.file.is(unix.S_IFLNK)
+	leads := from.File.Is(unix.S_IFDIR) || from.File.Is(unix.S_IFLNK)
 	if !leads && !from.old {
 		return nil
 	}
-	if err := p.arrive(to, leads); err != nil || !leads || p.v.store.alone {
+	if err := p.arrive(to, leads); err != nil || !leads || p.v.store.Alone {
 		return err
 	}
 	// Nodes that know the directory under its old name do not visit the new one.
-	c, name := p.e.store.contention(), contended(to)
+	c, name := p.e.store.Contention(), contended(to)
 	p.arrived = append(p.arrived, func() { c.Visit(name) })
-	if from.file.is(unix.S_IFDIR) && !from.old {
-		p.e.put(to, record(made, from.file.id), "")
+	if from.File.Is(unix.S_IFDIR) && !from.old {
+		p.e.put(to, store.Record(store.Made, from.File.ID), "")
 	}
 	return nil
 }
 
 // moving tells the watcher that a file gets another name.
 func (p *preparation) moving(from, to *spot) {
-	f, e := from.file, p.e
-	p.v.writeLog().Wrote(to.path())
+	f, e := from.File, p.e
+	p.v.writeLog().Wrote(to.Path())
 	if from.v == nil || to.v == nil { // what the job does outside is not watched
 		e.watcher.Raced()
-		if e.changingPermissions(from); f.is(unix.S_IFDIR) {
-			e.store.untrack()
+		if e.changingPermissions(from); f.Is(unix.S_IFDIR) {
+			e.store.Untrack()
 		}
-		if f.is(unix.S_IFREG) {
-			e.watcher.Begin(to.watched(), to.name, f.found(), access.Blind, false)
+		if f.Is(unix.S_IFREG) {
+			e.watcher.Begin(to.watched(), to.Name, f.Found(), access.Blind, false)
 		}
 	}
 	switch {
-	case to.v == nil, f.id == nothing:
+	case to.v == nil, f.ID == vfs.Nothing:
 		return
-	case !f.is(unix.S_IFREG):
-		e.watcher.Making()(string(f.id))
+	case !f.Is(unix.S_IFREG):
+		e.watcher.Making()(string(f.ID))
 		return
 	case p.in.Op == call.Link:
-		e.watcher.Linked(string(f.id))
-		e.watcher.Moving(string(f.id), access.Dir{}, "", to.watched())
+		e.watcher.Linked(string(f.ID))
+		e.watcher.Moving(string(f.ID), access.Dir{}, "", to.watched())
 	default:
-		e.watcher.Moving(string(f.id), from.watched(), from.name, to.watched())
+		e.watcher.Moving(string(f.ID), from.watched(), from.Name, to.watched())
 	}
-	p.v.logWritten(to.path())
+	p.v.logWritten(to.Path())
 }
 
 // change records a call on a file itself.
 func (p *preparation) change() error {
 	s, e := p.from, p.e
-	s.writes = p.in.Op == call.Overwrite && s.file.is(unix.S_IFREG)
+	s.writes = p.in.Op == call.Overwrite && s.File.Is(unix.S_IFREG)
 	if err := e.visit(s); err != nil {
 		return err
 	}
@@ -390,15 +392,15 @@ func (p *preparation) change() error {
 		e.changingPermissions(s)
 		return nil
 	}
-	if p.in.Op == call.Overwrite && p.in.From < s.file.stamp().Size {
-		if s.name == "" && !s.old {
+	if p.in.Op == call.Overwrite && p.in.From < s.File.Stamp().Size {
+		if s.Name == "" && !s.old {
 			p.v.keepFormer(s)
 		}
-		if err := e.store.keepContents(&s.dirEntry); err != nil {
+		if err := e.store.KeepContents(&s.Entry); err != nil {
 			return err
 		}
 	}
-	switch watched := !p.in.Unsure && p.in.Name.Path == "" && s.file.id != nothing && e.watcher.Writing(string(s.file.id)); {
+	switch watched := !p.in.Unsure && p.in.Name.Path == "" && s.File.ID != vfs.Nothing && e.watcher.Writing(string(s.File.ID)); {
 	case watched:
 	case p.in.Unsure, p.in.Op == call.Overwrite && p.in.Name.Path == "": // its open was not seen, so its close will not be
 		p.beginSession(s, access.Blind, false)

@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 	"github.com/lampause/lampause/journal/quota"
 )
 
@@ -23,7 +25,7 @@ func TestSillyRename(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
-			r.j.volumes[0].store.remote = true
+			r.j.volumes[0].store.Remote = true
 			r.mkdir("d")
 			r.create("d/a", "a")
 			r.begin(1)
@@ -50,7 +52,7 @@ func TestSillyRename(t *testing.T) {
 func TestSillyAndNew(t *testing.T) {
 	r := newRig(t)
 	other := &rig{t, r.dir, journalOf(t, r.dir)}
-	r.j.volumes[0].store.remote, other.j.volumes[0].store.remote = true, true
+	r.j.volumes[0].store.Remote, other.j.volumes[0].store.Remote = true, true
 	r.begin(1)
 	want := snapshot(t, r.dir)
 	r.create("a", noise(4000))
@@ -67,7 +69,7 @@ func TestSillyAndNew(t *testing.T) {
 func TestOutdate(t *testing.T) {
 	r := newRig(t)
 	v := r.j.volumes[0]
-	v.store.remote = true
+	v.store.Remote = true
 	r.mkdir("d")
 	r.mkdir("d/e")
 	r.create("d/e/a", "a")
@@ -75,7 +77,7 @@ func TestOutdate(t *testing.T) {
 	want := snapshot(t, r.dir)
 	r.add("d/e/a", "more")
 	var times int
-	r.j.env.disk.before = func(op string) error {
+	r.j.env.Disk.Before = func(op string) error {
 		if op == "utimes" {
 			times++
 		}
@@ -87,7 +89,7 @@ func TestOutdate(t *testing.T) {
 	}
 	r.ok(r.j.Refresh(func() []string { return []string{r.at("gone").Name, r.at("d/e/a/no").Name} }))
 	for _, links := range []int{1, 0} {
-		if all, err := v.store.links(recheck); err != nil || len(all) != links {
+		if all, err := v.store.Links(store.RecheckPrefix); err != nil || len(all) != links {
 			t.Errorf("%q, want %d (%v)", all, links, err)
 		}
 		r.begin(2)
@@ -112,26 +114,26 @@ func TestCachesNames(t *testing.T) {
 func TestAstray(t *testing.T) {
 	r := newRig(t)
 	v := r.j.volumes[0]
-	v.store.remote = true
+	v.store.Remote = true
 	r.mkdir("d")
 	r.mkdir("d/e")
 	r.begin(1)
 	r.create("a", "opens the journal")
-	d, err := openFolder(unix.AT_FDCWD, filepath.Join(r.dir, "d/e"))
+	d, err := vfs.OpenDir(unix.AT_FDCWD, filepath.Join(r.dir, "d/e"))
 	r.ok(err)
-	defer d.close()
+	defer d.Close()
 	r.ok(os.Rename(filepath.Join(r.dir, "d/e"), filepath.Join(r.dir, "d/moved")))
 	v.inEpoch(func(e *epoch) {
 		_, err = e.enter(d, false)
-		if !errors.Is(err, errMoved) {
+		if !errors.Is(err, vfs.ErrMoved) {
 			t.Error(err)
 		}
-		for errors.Is(err, errMoved) {
+		for errors.Is(err, vfs.ErrMoved) {
 			_, err = e.enter(d, false)
 		}
 	})
 	r.ok(err)
-	if told := v.store.report.lost(); len(told) != 1 || !strings.Contains(told[0], "d/e was moved on another node") {
+	if told := v.store.Report.Take(); len(told) != 1 || !strings.Contains(told[0], "d/e was moved on another node") {
 		t.Errorf("%q", told)
 	}
 }
@@ -141,12 +143,12 @@ func TestFlush(t *testing.T) {
 	r := newRig(t)
 	server := make(chan struct{})
 	var asked atomic.Int32
-	r.j.env.disk.before = func(string) error { asked.Add(1); <-server; return nil }
+	r.j.env.Disk.Before = func(string) error { asked.Add(1); <-server; return nil }
 	r.ok(r.j.Flush(t.Context()))
 	if asked.Load() > 0 {
 		t.Error("the disk is this machine's own")
 	}
-	r.j.volumes[0].store.remote = true
+	r.j.volumes[0].store.Remote = true
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	if err := r.j.Flush(ctx); !errors.Is(err, context.Canceled) {
@@ -166,17 +168,17 @@ func TestFlushInTheBackground(t *testing.T) {
 	r := newRig(t)
 	r.begin(1)
 	v := r.j.volumes[0]
-	v.store.remote = true
+	v.store.Remote = true
 	server, asked := make(chan struct{}), make(chan struct{})
-	r.j.env.disk.before = func(op string) error {
+	r.j.env.Disk.Before = func(op string) error {
 		if op == "sync" {
 			close(asked)
 			<-server
 		}
 		return nil
 	}
-	place := v.store.place.fd
-	v.store.place.fd = -1
+	place := v.store.Place.FD
+	v.store.Place.FD = -1
 	flushed := make(chan error)
 	go func() { flushed <- r.j.Flush(context.WithoutCancel(t.Context())) }()
 	select {
@@ -184,7 +186,7 @@ func TestFlushInTheBackground(t *testing.T) {
 	case err := <-flushed:
 		t.Fatalf("the server was not asked: %v", err)
 	}
-	v.store.place.fd = place
+	v.store.Place.FD = place
 	r.create("a", "changed meanwhile")
 	close(server)
 	r.ok(<-flushed)
@@ -232,7 +234,7 @@ func TestUntried(t *testing.T) {
 	if w := v.untried(); len(w) > 0 {
 		t.Errorf("of the disk of this machine: %q", w)
 	}
-	v.store.remote = true
+	v.store.Remote = true
 	warned := func(want int) {
 		t.Helper()
 		if w := v.untried(); len(w) != want {

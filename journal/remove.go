@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // Removed returns a name for a file that a program removed and still has open: it is in a
@@ -39,15 +41,15 @@ func Remove(c Config) error {
 		return err == nil
 	})
 	for _, name := range c.allPlaces() {
-		place, err := openFolder(unix.AT_FDCWD, name)
+		place, err := vfs.OpenDir(unix.AT_FDCWD, name)
 		if err == unix.ENOENT || err == unix.ENOTDIR {
 			continue
 		}
 		if err == nil {
-			v := j.newVolume(place.mount)
-			v.store.place, v.store.remote, v.store.format = place, isRemote(place), 1
+			v := j.newVolume(place.Mount)
+			v.store.Place, v.store.Remote, v.store.Format = place, vfs.IsRemote(place), 1
 			j.addVolume(v)
-			if v.findRoots(c); len(v.store.roots) > 0 || !keepsStart {
+			if v.findRoots(c); len(v.store.Roots) > 0 || !keepsStart {
 				err = v.remove(j.rollbackOf(v))
 			}
 		}
@@ -70,7 +72,7 @@ func (c Config) places() (all []string) {
 // only while they hold something, and outlive the journals.
 func AsideDirs(c Config) (all []string) {
 	for _, place := range c.places() {
-		if dir := asideDir(c.Key, place); !slices.Contains(all, dir) {
+		if dir := store.AsideDir(c.Key, place); !slices.Contains(all, dir) {
 			all = append(all, dir)
 			all = append(all, aside.Linked(dir+".")...)
 		}
@@ -92,7 +94,7 @@ func Keep(c Config, dir string) error {
 	var errs []error
 	for _, name := range c.places() {
 		err := os.Symlink(dir, filepath.Join(name, stored))
-		if err != nil && !absent(err) && !errors.Is(err, fs.ErrExist) {
+		if err != nil && !vfs.Absent(err) && !errors.Is(err, fs.ErrExist) {
 			errs = append(errs, fmt.Errorf("journal: %w", err))
 		}
 	}
@@ -128,15 +130,15 @@ func Needed(c Config) (kept, open bool, err error) {
 	for _, name := range c.places() {
 		_, err := os.Lstat(filepath.Join(name, stored))
 		kept = kept || err == nil
-		if err != nil && !absent(err) {
+		if err != nil && !vfs.Absent(err) {
 			errs = append(errs, err)
 		}
-		f, err := os.Open(filepath.Join(name, counter))
+		f, err := os.Open(filepath.Join(name, store.Counter))
 		if err == nil {
-			open = open || isOpen(f)
+			open = open || store.IsOpen(f)
 			err = f.Close()
 		}
-		if err != nil && !absent(err) {
+		if err != nil && !vfs.Absent(err) {
 			errs = append(errs, err)
 		}
 	}
@@ -145,26 +147,26 @@ func Needed(c Config) (kept, open bool, err error) {
 
 // findRoots opens the covered directories. During a playback a directory may have no name.
 func (v *volume) findRoots(c Config) {
-	v.store.ids = readIdentifier(v.store.place.fd, "")
-	v.store.place.ids = v.store.ids
-	for _, t := range treesIn(v.store.place.path) {
-		if t.place == v.store.place.path {
-			v.store.followed = append(v.store.followed, t.root)
+	v.store.IDs = store.ReadIdentifier(v.store.Place.FD, "")
+	v.store.Place.IDs = v.store.IDs
+	for _, t := range treesIn(v.store.Place.Path) {
+		if t.place == v.store.Place.Path {
+			v.store.Followed = append(v.store.Followed, t.root)
 		}
 	}
-	if len(v.store.followed) > 0 && !slices.Contains(c.places(), v.store.place.path) {
+	if len(v.store.Followed) > 0 && !slices.Contains(c.places(), v.store.Place.Path) {
 		return
 	}
 	for _, dir := range c.Dirs {
 		r, err := c.openRoot(dir)
 		if err != nil {
-			r = folder{fd: -1, mount: v.store.mount, path: dir}
+			r = vfs.Dir{FD: -1, Mount: v.store.Mount, Path: dir}
 		}
-		if r.mount != v.store.mount {
-			r.close()
+		if r.Mount != v.store.Mount {
+			r.Close()
 			continue
 		}
-		v.store.roots = append(v.store.roots, r)
+		v.store.Roots = append(v.store.Roots, r)
 	}
 }
 
@@ -175,13 +177,13 @@ func (v *volume) findRoots(c Config) {
 func Existing(c Config) (dirs []string, unfinished bool, _ error) {
 	errs := []error{CheckVersion(c)}
 	for _, place := range slices.Compact(slices.Sorted(slices.Values(c.allPlaces()))) {
-		if _, err := os.Lstat(place); absent(err) {
+		if _, err := os.Lstat(place); vfs.Absent(err) {
 			continue
 		}
 		dirs = append(dirs, place)
-		if mark, err := os.Lstat(filepath.Join(place, playing)); err == nil {
+		if mark, err := os.Lstat(filepath.Join(place, store.Playing)); err == nil {
 			unfinished = unfinished || mark.Size() > 0
-		} else if !absent(err) {
+		} else if !vfs.Absent(err) {
 			errs = append(errs, err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 // isNoted is Journal.IsNoted for n bytes.
@@ -67,7 +68,7 @@ func TestNewFilesTakeOneInode(t *testing.T) {
 	r.begin(1)
 	count := func() int {
 		inodes := map[uint64]bool{}
-		r.ok(filepath.Walk(filepath.Join(r.j.volumes[0].store.place.path, epochName(1)), func(_ string, f fs.FileInfo, err error) error {
+		r.ok(filepath.Walk(filepath.Join(r.j.volumes[0].store.Place.Path, store.EpochName(1)), func(_ string, f fs.FileInfo, err error) error {
 			if err == nil && f.Mode()&fs.ModeSymlink != 0 {
 				inodes[f.Sys().(*syscall.Stat_t).Ino] = true
 			}

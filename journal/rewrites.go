@@ -9,6 +9,8 @@ import (
 
 	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // ListRewrites returns how playbacks have changed the identities of the files of an epoch. The result has a key for
@@ -18,10 +20,10 @@ import (
 func ListRewrites(c Config, e job.Epoch) (map[uint64][]fileid.Change, error) {
 	byDevice, seen := map[uint64][]fileid.Change{}, map[fileid.ID]bool{}
 	for _, place := range c.allPlaces() {
-		dir := path.Join(place, epochName(e))
-		st, err := fresh(unix.AT_FDCWD, dir)
+		dir := path.Join(place, store.EpochName(e))
+		st, err := vfs.StatFresh(unix.AT_FDCWD, dir)
 		id := fileid.ID{Dev: unix.Mkdev(st.Dev_major, st.Dev_minor), Ino: st.Ino}
-		if leadsNowhere(err) || seen[id] {
+		if vfs.LeadsNowhere(err) || seen[id] {
 			continue
 		}
 		log, unread := readRewrites(dir)

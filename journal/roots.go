@@ -12,19 +12,22 @@ import (
 
 	"github.com/lampause/lampause/internal/finddir"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/planner"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // The user may rename a covered directory, which a running job does not notice. A root keeps the path that it
 // had at first, beside which the journals stay; its descriptor says where it is.
 
 // rootIDs returns the IDs that the covered directory at a path has had.
-func (c Config) rootIDs(dir string) (ids []fileID) {
+func (c Config) rootIDs(dir string) (ids []vfs.ID) {
 	place := path.Join(path.Dir(dir), PlacePrefix+c.Key)
 	all, _ := os.ReadDir(place) // there may be no journals yet
 	for _, e := range all {
-		if id, ok := strings.CutPrefix(e.Name(), root); ok {
+		if id, ok := strings.CutPrefix(e.Name(), store.RootPrefix); ok {
 			if to, err := os.Readlink(path.Join(place, e.Name())); err == nil && to == dir {
-				ids = append(ids, fileID(id))
+				ids = append(ids, vfs.ID(id))
 			}
 		}
 	}
@@ -32,23 +35,23 @@ func (c Config) rootIDs(dir string) (ids []fileID) {
 }
 
 // openRoot opens a covered directory, also if it was renamed since the journals were first opened.
-func (c Config) openRoot(name string) (folder, error) {
-	r, err := openFolder(unix.AT_FDCWD, name)
-	first := cmp.Or(r.path, name)
+func (c Config) openRoot(name string) (vfs.Dir, error) {
+	r, err := vfs.OpenDir(unix.AT_FDCWD, name)
+	first := cmp.Or(r.Path, name)
 	ids := c.rootIDs(first)
-	if len(ids) == 0 || slices.Contains(ids, r.id) {
+	if len(ids) == 0 || slices.Contains(ids, r.ID) {
 		return r, err
 	}
 	now := finddir.Near("", first, func(dir string) bool {
-		id, _, err := identify(unix.AT_FDCWD, dir)
+		id, _, err := vfs.Identify(unix.AT_FDCWD, dir)
 		return err == nil && slices.Contains(ids, id)
 	})
 	if now == "" {
 		return r, err
 	}
-	r.close()
-	r, err = openFolder(unix.AT_FDCWD, now)
-	r.path = first
+	r.Close()
+	r, err = vfs.OpenDir(unix.AT_FDCWD, now)
+	r.Path = first
 	return r, err
 }
 
@@ -56,8 +59,8 @@ func (c Config) openRoot(name string) (folder, error) {
 func LostDirs(c Config) (lost []job.Conflict) {
 	for _, name := range c.Dirs {
 		r, err := c.openRoot(name)
-		if r.close(); absent(err) && len(c.rootIDs(name)) > 0 {
-			lost = append(lost, job.Conflict{Path: name, What: wasRemoved + ": give it this name again"})
+		if r.Close(); vfs.Absent(err) && len(c.rootIDs(name)) > 0 {
+			lost = append(lost, job.Conflict{Path: name, What: planner.WasRemoved + ": give it this name again"})
 		}
 	}
 	return lost
@@ -67,13 +70,13 @@ func LostDirs(c Config) (lost []job.Conflict) {
 func RestoredDirs(c Config) (dirs []string) {
 	for _, name := range c.Dirs {
 		r, _ := c.openRoot(name) // a playback may be moving it
-		if !errors.Is(tellsApart(r), errOverlay) {
+		if !errors.Is(vfs.TellsApart(r), vfs.ErrOverlay) {
 			dirs = append(dirs, name)
-			if now, err := pathOf(r.fd); err == nil && now != r.path {
+			if now, err := vfs.PathOf(r.FD); err == nil && now != r.Path {
 				dirs = append(dirs, now)
 			}
 		}
-		r.close()
+		r.Close()
 	}
 	return dirs
 }

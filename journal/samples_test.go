@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 // TestUnreadSamples: a large file of which no sample could be read is named.
@@ -14,10 +16,10 @@ func TestUnreadSamples(t *testing.T) {
 	f, w := r.appender("log")
 	r.begin(1, w)
 	v := r.j.volumes[0]
-	log, err := v.store.lookFresh(unix.AT_FDCWD, r.at("log").Name)
+	log, err := v.store.LookFresh(unix.AT_FDCWD, r.at("log").Name)
 	r.ok(err)
-	r.ok(v.e.store.table.Remove(record(samples, log.id)))
-	r.ok(v.e.store.note(record(samples, log.id), strings.TrimSpace(strings.Repeat("- ", sampleCount))))
+	r.ok(v.e.store.Table.Remove(store.Record(store.Samples, log.ID)))
+	r.ok(v.e.store.Note(store.Record(store.Samples, log.ID), strings.TrimSpace(strings.Repeat("- ", store.SampleCount))))
 	_, err = f.WriteString("more")
 	r.ok(err)
 	if notes := r.back(1, "a"); len(notes) != 1 || !strings.Contains(notes[0], "could not be read at the checkpoint") {

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // Scope chooses Dirs and Exempt for a job with some working directories, and others that the user has named.
@@ -29,7 +30,7 @@ func Scope(work, named []string, home string) (c Config, unseen []string) {
 	if job.Within(home, c.Dirs) { // the user's other jobs run what this one has compiled into a cache
 		for _, name := range homeCaches {
 			cache := path.Join(home, name)
-			if !slices.ContainsFunc(dirs, func(dir string) bool { return below(dir, cache) }) {
+			if !slices.ContainsFunc(dirs, func(dir string) bool { return vfs.Below(dir, cache) }) {
 				c.Exempt = append(c.Exempt, cache)
 			}
 		}

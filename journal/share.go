@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // Find is Open for journals that another process keeps: it creates none.
@@ -19,7 +21,7 @@ func (j *Journal) Alone() bool {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
 	return !slices.ContainsFunc(j.volumes, func(v *volume) bool {
-		return isOpen(v.store.count)
+		return store.IsOpen(v.store.Counter)
 	})
 }
 
@@ -27,7 +29,7 @@ func (j *Journal) Alone() bool {
 func (j *Journal) Has(e job.Epoch) bool {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
-	return !slices.ContainsFunc(j.volumes, func(v *volume) bool { return len(v.store.roots) > 0 && !v.store.has(e) })
+	return !slices.ContainsFunc(j.volumes, func(v *volume) bool { return len(v.store.Roots) > 0 && !v.store.Has(e) })
 }
 
 // Next returns a number above those of all epochs that ever began, for a caller that does not
@@ -37,11 +39,11 @@ func (j *Journal) Next() (job.Epoch, error) {
 	defer j.mu.RUnlock()
 	next := job.Epoch(0)
 	for _, v := range j.volumes {
-		all, err := v.store.epochs()
+		all, err := v.store.Epochs()
 		if err != nil {
 			return 0, err
 		}
-		next = max(next, job.Epoch(v.store.counted())) //nolint:gosec // a length
+		next = max(next, job.Epoch(v.store.Counted())) //nolint:gosec // a length
 		if len(all) > 0 {
 			next = max(next, all[len(all)-1])
 		}
@@ -57,7 +59,7 @@ func (j *Journal) Tie(e job.Epoch, to string) error {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
 	for _, v := range j.volumes {
-		if err := v.store.disk.symlink(to, v.store.place.fd, path.Join(epochName(e), image)); err != nil {
+		if err := v.store.Disk.Symlink(to, v.store.Place.FD, path.Join(store.EpochName(e), image)); err != nil {
 			return err
 		}
 	}
@@ -69,14 +71,14 @@ func (j *Journal) Prune(exists func(image string) bool) error {
 	first := job.Epoch(0)
 	j.mu.RLock()
 	for _, v := range j.volumes[:min(1, len(j.volumes))] { // those of followed trees may be younger than an image
-		all, err := v.store.epochs()
+		all, err := v.store.Epochs()
 		if err != nil {
 			j.mu.RUnlock()
 			return err
 		}
 		seen := map[string]bool{} // an older epoch's image of the same name was replaced
 		for i, e := range slices.Backward(all) {
-			to, err := readLink(v.store.place.fd, path.Join(epochName(e), image))
+			to, err := vfs.ReadLink(v.store.Place.FD, path.Join(store.EpochName(e), image))
 			if i == len(all)-1 || err == nil && !seen[to] && exists(to) {
 				first = e
 			}
@@ -98,7 +100,7 @@ func (j *Journal) Forget(context.Context) error {
 			errs = append(errs, err)
 			continue
 		}
-		err = errors.Join(v.drop(func(job.Epoch) bool { return true }), v.store.forgetVoid(0), v.store.raise(0), v.store.retire())
+		err = errors.Join(v.drop(func(job.Epoch) bool { return true }), v.store.ForgetVoid(0), v.store.Raise(0), v.store.Retire())
 		errs = append(errs, err, mark.Close())
 	}
 	j.sweep()

@@ -123,7 +123,7 @@ func TestAbandonedEpoch(t *testing.T) {
 	for _, remote := range []bool{false, true} {
 		r := newRig(t)
 		a, b := r.j, journalOf(t, r.dir)
-		a.volumes[0].store.remote, b.volumes[0].store.remote = remote, remote
+		a.volumes[0].store.Remote, b.volumes[0].store.Remote = remote, remote
 		r.create("f", "before")
 		r.create("g", "before")
 		for _, j := range []*Journal{a, b} {
@@ -158,8 +158,8 @@ func TestEpochDuringCopy(t *testing.T) {
 	r.begin(2)
 	want := snapshot(t, r.dir)
 	other, done := &rig{t, r.dir, b}, make(chan struct{})
-	a.env.quick = -1
-	a.volumes[0].store.needsBlocks()
+	a.env.Quick = -1
+	a.volumes[0].store.NeedsBlocks()
 	r.mkdir("first")
 	r.whileCopying(func() { r.patch("f", "a") }, func() {
 		go func() {

@@ -15,6 +15,8 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // Snapshot describes all files below a directory but the journals, as the file server knows
@@ -22,12 +24,12 @@ import (
 // changes when it closes files that were removed.
 func Snapshot(dir string) (map[string]string, error) {
 	out := map[string]string{}
-	root, err := openFolder(unix.AT_FDCWD, dir)
+	root, err := vfs.OpenDir(unix.AT_FDCWD, dir)
 	if err != nil {
 		return nil, err
 	}
-	defer root.close()
-	v := snapshotter{&diskVolume{remote: isRemote(root)}}
+	defer root.Close()
+	v := snapshotter{&store.Volume{Remote: vfs.IsRemote(root)}}
 	err = filepath.WalkDir(dir, func(p string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -35,7 +37,7 @@ func Snapshot(dir string) (map[string]string, error) {
 		if strings.HasPrefix(d.Name(), PlacePrefix) || strings.HasPrefix(d.Name(), aside.Prefix) {
 			return filepath.SkipDir
 		}
-		if isSilly(d.Name()) {
+		if vfs.IsSilly(d.Name()) {
 			return nil
 		}
 		rel, err := filepath.Rel(dir, p)
@@ -48,10 +50,10 @@ func Snapshot(dir string) (map[string]string, error) {
 }
 
 // snapshotter reads the files of a volume that has no place.
-type snapshotter struct{ store *diskVolume }
+type snapshotter struct{ store *store.Volume }
 
 func (v snapshotter) describe(p string) (string, error) {
-	st, err := fresh(unix.AT_FDCWD, p) // this also revalidates a directory's entries
+	st, err := vfs.StatFresh(unix.AT_FDCWD, p) // this also revalidates a directory's entries
 	if err != nil {
 		return "", err
 	}
@@ -62,7 +64,7 @@ func (v snapshotter) describe(p string) (string, error) {
 	if kind == unix.S_IFDIR || st.Size == 0 {
 		st.Ino = 0 // may have been recreated
 	}
-	if v.store.remote { // silly names come and go at their own times
+	if v.store.Remote { // silly names come and go at their own times
 		if st.Nlink = 0; kind == unix.S_IFDIR {
 			st.Mtime = unix.StatxTimestamp{}
 		}
@@ -82,7 +84,7 @@ func (v snapshotter) describe(p string) (string, error) {
 		}
 		what += " -> " + to
 	}
-	if x, err := readXattrs(p); err == nil && len(x) > 0 {
+	if x, err := vfs.ReadXattrs(p); err == nil && len(x) > 0 {
 		what += fmt.Sprintf(", %q", x)
 	}
 	return what, nil
@@ -90,12 +92,12 @@ func (v snapshotter) describe(p string) (string, error) {
 
 // hash returns a digest of a file's data and its offsets, without reading holes.
 func (v snapshotter) hash(file string, size int64) (string, error) {
-	f, err := disk{}.openToRead(file)
+	f, err := vfs.Disk{}.OpenToRead(file)
 	if err != nil {
 		return "", err
 	}
 	defer func() { _ = f.Close() }()
-	v.store.forgetContents(f)
+	v.store.ForgetContents(f)
 	sum, block := sha256.New(), make([]byte, 4096)
 	err = filesys.EachExtent(int(f.Fd()), 0, size, func(at, end int64) error {
 		for ; at < end; at += int64(len(block)) {

@@ -11,12 +11,13 @@ import (
 
 	"github.com/lampause/lampause/journal/internal/access"
 	"github.com/lampause/lampause/journal/internal/gate"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // spot is a name in a directory: where a call makes its change. An open file whose name was removed
 // may have other, unknown names: its spot has no name, and the file as dir.
 type spot struct {
-	dirEntry
+	vfs.Entry
 
 	lent     bool       // dir.fd is the caller's
 	cached   *cachedDir // has dir.fd; may be nil
@@ -35,11 +36,11 @@ type spot struct {
 	first    bool // nobody had recorded the name
 }
 
-func (s *spot) key() gate.Key { return gate.Key{Dir: string(s.dir.id), Name: s.name} }
+func (s *spot) key() gate.Key { return gate.Key{Dir: string(s.Dir.ID), Name: s.Name} }
 
 // watched is the directory as package access takes it.
 func (s *spot) watched() access.Dir {
-	return access.Dir{FD: s.dir.fd, ID: string(s.dir.id), Path: s.dir.path}
+	return access.Dir{FD: s.Dir.FD, ID: string(s.Dir.ID), Path: s.Dir.Path}
 }
 
 // asCalled returns the spot with the mount and path that the program uses.
@@ -51,7 +52,7 @@ func (s *spot) close() {
 	case s.cached != nil:
 		s.cached.release()
 	default:
-		s.dir.close()
+		s.Dir.Close()
 		s.original.close()
 	}
 }
@@ -69,16 +70,16 @@ func spotAt(dir int, name string) (*spot, error) {
 	if last == "" || last == "." || last == ".." {
 		return nil, errNoName
 	}
-	s := &spot{dirEntry: dirEntry{name: last}, slashed: trimmed != name, lent: parent == "" && dir != unix.AT_FDCWD}
+	s := &spot{Entry: vfs.Entry{Name: last}, slashed: trimmed != name, lent: parent == "" && dir != unix.AT_FDCWD}
 	var err error
 	if s.lent {
-		s.dir.fd = dir
-		if s.dir.id, s.dir.mount, err = identify(dir, ""); err == nil {
-			s.dir.path, err = pathOf(dir)
+		s.Dir.FD = dir
+		if s.Dir.ID, s.Dir.Mount, err = vfs.Identify(dir, ""); err == nil {
+			s.Dir.Path, err = vfs.PathOf(dir)
 		}
 		return s, err
 	}
-	s.dir, err = openParent(dir, parent)
+	s.Dir, err = vfs.OpenParent(dir, parent)
 	return s, err
 }
 
@@ -86,42 +87,42 @@ func spotAt(dir int, name string) (*spot, error) {
 //
 // Expected errors: ErrOutside when it has none, or is no file of a file system.
 func spotOf(fd int) (*spot, error) {
-	want, err := folder{fd: fd}.stat("", unix.AT_STATX_DONT_SYNC)
+	want, err := vfs.Dir{FD: fd}.Stat("", unix.AT_STATX_DONT_SYNC)
 	if err != nil {
 		return nil, err
 	}
 	p := ""
 	for range 10 { // it may be renamed while we look
-		now, err := pathOf(fd)
+		now, err := vfs.PathOf(fd)
 		switch {
 		case err != nil:
 			return nil, err
-		case want.id == nothing, want.st.Nlink == 0, !strings.HasPrefix(now, "/"), now == "/":
+		case want.ID == vfs.Nothing, want.Stat.Nlink == 0, !strings.HasPrefix(now, "/"), now == "/":
 			return nil, ErrOutside
-		case p == now, isSilly(path.Base(now)), Removed(now) != "":
-			if want.is(unix.S_IFDIR) {
+		case p == now, vfs.IsSilly(path.Base(now)), Removed(now) != "":
+			if want.Is(unix.S_IFDIR) {
 				return nil, ErrOutside
 			}
 			// Another node may have moved it, and this one may never learn where.
-			return &spot{dirEntry: dirEntry{dir: folder{fd: fd, id: want.id, mount: want.mount, path: now}}, lent: true}, nil
+			return &spot{Entry: vfs.Entry{Dir: vfs.Dir{FD: fd, ID: want.ID, Mount: want.Mount, Path: now}}, lent: true}, nil
 		}
 		p = now
-		d, err := openFolder(unix.AT_FDCWD, path.Dir(p))
+		d, err := vfs.OpenDir(unix.AT_FDCWD, path.Dir(p))
 		if err != nil { // it is gone, too, or closed to us
 			continue
 		}
-		if id, _, err := d.identify(path.Base(p)); err == nil && id == want.id {
-			return &spot{dirEntry: dirEntry{dir: d, name: path.Base(p)}, opened: want.st.Ino}, nil
+		if id, _, err := d.Identify(path.Base(p)); err == nil && id == want.ID {
+			return &spot{Entry: vfs.Entry{Dir: d, Name: path.Base(p)}, opened: want.Stat.Ino}, nil
 		}
-		d.close()
+		d.Close()
 	}
 	return nil, ErrOutside
 }
 
 // within makes the spot use the IDs of a volume.
 func (s *spot) within(v *volume) (err error) {
-	if s.dir.ids = v.store.ids; v.store.ids != nil {
-		s.dir.id, _, err = s.dir.identify("")
+	if s.Dir.IDs = v.store.IDs; v.store.IDs != nil {
+		s.Dir.ID, _, err = s.Dir.Identify("")
 	}
 	return err
 }
@@ -135,13 +136,13 @@ func (s *spot) look(remote bool) (err error) {
 		if err := s.refreshDir(); err != nil {
 			return err
 		}
-		if sync = 0; s.name == "" {
-			askAgain(unix.AT_FDCWD, s.dir.path) // before it is opened again
+		if sync = 0; s.Name == "" {
+			vfs.AskAgain(unix.AT_FDCWD, s.Dir.Path) // before it is opened again
 		} else {
-			askAgain(s.dir.fd, s.name)
+			vfs.AskAgain(s.Dir.FD, s.Name)
 		}
 	}
-	s.file, err = s.dir.stat(s.name, sync)
+	s.File, err = s.Dir.Stat(s.Name, sync)
 	return err
 }
 
@@ -154,8 +155,8 @@ func (s *spot) refreshDir() error {
 		}
 		defer s.cached.refreshed.Store(&now)
 	}
-	if _, err := fresh(s.dir.fd, ""); errors.Is(err, unix.ESTALE) {
-		s.dir.uncache()
+	if _, err := vfs.StatFresh(s.Dir.FD, ""); errors.Is(err, unix.ESTALE) {
+		s.Dir.Uncache()
 		return err
 	}
 	return nil

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // newStaleRig returns a rig on an NFS client, and its directory as the server has it: what is changed
@@ -107,14 +109,14 @@ func TestStaleDirectory(t *testing.T) {
 	r, server := newStaleRig(t)
 	r.mkdir("d")
 	r.create("d/a", "a")
-	d, err := openFolder(unix.AT_FDCWD, r.at("d").Name)
+	d, err := vfs.OpenDir(unix.AT_FDCWD, r.at("d").Name)
 	r.ok(err)
-	defer d.close()
+	defer d.Close()
 	r.ok(os.Rename(filepath.Join(server, "d"), filepath.Join(server, "e")))
-	askAgain(unix.AT_FDCWD, r.at("d").Name)
+	vfs.AskAgain(unix.AT_FDCWD, r.at("d").Name)
 	r.begin(1)
-	r.ok(r.j.Chmod(At{Dir: d.fd, Name: "a"}, 0o400, 0))
-	if told := r.j.volumes[0].store.report.lost(); len(told) != 1 || !strings.Contains(told[0], "was moved on another node") {
+	r.ok(r.j.Chmod(At{Dir: d.FD, Name: "a"}, 0o400, 0))
+	if told := r.j.volumes[0].store.Report.Take(); len(told) != 1 || !strings.Contains(told[0], "was moved on another node") {
 		t.Errorf("%q", told)
 	}
 }

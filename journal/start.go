@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // Start begins epoch 0, which preserves the files as they are before the job runs. Each node calls it
@@ -19,7 +21,7 @@ func (j *Journal) Start(ctx context.Context) error {
 		v.quiesce()
 		v.inUse.Store(true)
 		if err := v.begin(ctx, 0, j.stores); err != nil {
-			errs = append(errs, fmt.Errorf("files in %s cannot be rolled back before the first checkpoint: %w", v.store.dirs()[0], err))
+			errs = append(errs, fmt.Errorf("files in %s cannot be rolled back before the first checkpoint: %w", v.store.Dirs()[0], err))
 		}
 	}
 	return errors.Join(errs...)
@@ -40,7 +42,7 @@ func KeepStart(ctx context.Context, c Config) error {
 	}
 	err = j.Start(ctx)
 	for _, v := range j.volumes {
-		err = errors.Join(err, j.env.disk.symlink("-", v.store.place.fd, keptStart))
+		err = errors.Join(err, j.env.Disk.Symlink("-", v.store.Place.FD, keptStart))
 	}
 	return errors.Join(err, j.Close())
 }
@@ -55,7 +57,7 @@ func ReleaseStart(c Config) error {
 	var errs []error
 	for _, place := range c.places() {
 		link := filepath.Join(place, keptStart)
-		if _, err := os.Lstat(link); !absent(err) { // a read-only disk refuses to remove even what is missing
+		if _, err := os.Lstat(link); !vfs.Absent(err) { // a read-only disk refuses to remove even what is missing
 			errs = append(errs, os.Remove(link))
 		}
 	}
@@ -63,6 +65,6 @@ func ReleaseStart(c Config) error {
 }
 
 func (v *volume) keepsStart() bool {
-	_, err := fresh(v.store.place.fd, keptStart)
+	_, err := vfs.StatFresh(v.store.Place.FD, keptStart)
 	return err == nil
 }

@@ -18,7 +18,7 @@ func TestRollbackToStartIsCompleted(t *testing.T) {
 		r.create("result", "new")
 		changed := snapshot(t, r.dir)
 		dying := journalOf(t, r.dir)
-		dying.env.disk.before = killAt(at)
+		dying.env.Disk.Before = killAt(at)
 		_, err := dying.Back(t.Context(), 0, "a")
 		killed = errors.Is(err, errKilled)
 		r.ok(r.j.Finish())

@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // A stop happens close to a time limit, hence these bounds.
@@ -19,7 +22,7 @@ const (
 	stopTime    = 5 * time.Second
 )
 
-// writtenPaths is this process's writtenLog. It is safe for concurrent use.
+// writtenPaths is this process's store.WrittenLog. It is safe for concurrent use.
 type writtenPaths struct {
 	mu        sync.Mutex
 	create    func() (*os.File, error)
@@ -34,13 +37,13 @@ func (v *volume) logWritten(path string) {
 	w := &v.written
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if v.store.found || w.known[path] || len(w.known) >= mostWritten || !v.store.isResult(path) {
+	if v.store.Found || w.known[path] || len(w.known) >= mostWritten || !v.store.IsResult(path) {
 		return
 	}
 	if w.known == nil {
 		w.known = map[string]bool{}
 		w.create = func() (*os.File, error) {
-			return v.store.disk.create(v.store.place.fd, writtenLog+rand.Text(), unix.O_APPEND)
+			return v.store.Disk.Create(v.store.Place.FD, store.WrittenLog+rand.Text(), unix.O_APPEND)
 		}
 	}
 	w.known[path], w.unwritten = true, append(append(w.unwritten, path...), 0)
@@ -64,7 +67,7 @@ func (w *writtenPaths) close() {
 }
 
 func (j *Journal) heartbeat(ctx context.Context) {
-	for !j.env.found {
+	for !j.env.Found {
 		select {
 		case <-ctx.Done():
 			return
@@ -72,7 +75,7 @@ func (j *Journal) heartbeat(ctx context.Context) {
 		}
 		j.mu.RLock()
 		for _, v := range j.volumes {
-			_ = unix.UtimesNanoAt(v.store.place.fd, counter, nil, 0) // gone with the journals
+			_ = unix.UtimesNanoAt(v.store.Place.FD, store.Counter, nil, 0) // gone with the journals
 		}
 		j.mu.RUnlock()
 	}
@@ -98,8 +101,8 @@ func RecordStop(cfg Config) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
 	defer cancel()
 	for _, v := range j.volumes {
-		if failed := errors.Join(j.rollbackOf(v).recordStop(ctx), j.logsOf(v).recordOutsideStop()); failed != nil && !vanished(failed) {
-			err = errors.Join(err, fmt.Errorf("journal: record the state of the files in %s: %w", v.store.place.path, failed))
+		if failed := errors.Join(j.rollbackOf(v).recordStop(ctx), j.logsOf(v).RecordStop()); failed != nil && !vfs.Vanished(failed) {
+			err = errors.Join(err, fmt.Errorf("journal: record the state of the files in %s: %w", v.store.Place.Path, failed))
 		}
 	}
 	return errors.Join(err, j.Close())

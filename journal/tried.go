@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/vfs"
 	"github.com/lampause/lampause/journal/quota"
 )
 
@@ -28,12 +29,12 @@ const triedFormat statefile.Format = 1
 // Expected errors: EPERM when another user made the record, in a directory where only its owner may
 // remove it.
 func SetTried(dir, by string) error {
-	d, err := openFolder(unix.AT_FDCWD, dir)
+	d, err := vfs.OpenDir(unix.AT_FDCWD, dir)
 	if err != nil {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
-	defer d.close()
-	name, kind := filepath.Join(dir, tried), mountOf(d.mount).Kind
+	defer d.Close()
+	name, kind := filepath.Join(dir, tried), mountOf(d.Mount).Kind
 	if err := triedFormat.CheckFile(name); errors.Is(err, statefile.ErrNewer) {
 		return err
 	}
@@ -75,14 +76,14 @@ func saysTried(dir, kind string) bool {
 // untried returns a warning for each covered directory on a network file system where rollback has
 // not been tested.
 func (v *volume) untried() (warnings []string) {
-	if !v.store.remote {
+	if !v.store.Remote {
 		return nil
 	}
-	kind := mountOf(v.store.mount).Kind
-	for _, r := range v.store.roots {
-		if !v.isTried(r.path, kind) {
+	kind := mountOf(v.store.Mount).Kind
+	for _, r := range v.store.Roots {
+		if !v.isTried(r.Path, kind) {
 			warnings = append(warnings, fmt.Sprintf("%s is on a file system (%s) on which it was never tried whether files go back: "+
-				"lam doctor --files %s -H HOST,HOST tries it", r.path, kind, r.path))
+				"lam doctor --files %s -H HOST,HOST tries it", r.Path, kind, r.Path))
 		}
 	}
 	return warnings
@@ -90,12 +91,12 @@ func (v *volume) untried() (warnings []string) {
 
 func (v *volume) isTried(dir, kind string) bool {
 	for {
-		d, err := openFolder(unix.AT_FDCWD, dir)
+		d, err := vfs.OpenDir(unix.AT_FDCWD, dir)
 		if err != nil {
 			return false
 		}
-		d.close()
-		if d.mount != v.store.mount {
+		d.Close()
+		if d.Mount != v.store.Mount {
 			return false
 		}
 		if saysTried(dir, kind) {

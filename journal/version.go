@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 // CheckVersion returns an error if a newer release wrote any of the journals, and changes nothing.
@@ -20,7 +21,7 @@ func CheckVersion(c Config) error {
 		places = append(places, dir+"/../"+PlacePrefix+c.Key)
 	}
 	for _, place := range places {
-		if err := checkVersionLink(unix.AT_FDCWD, place+"/"+versionLink, place); errors.Is(err, statefile.ErrNewer) {
+		if err := store.CheckVersionLink(unix.AT_FDCWD, place+"/"+store.VersionLink, place); errors.Is(err, statefile.ErrNewer) {
 			return fmt.Errorf("journal: %w", err)
 		}
 	}

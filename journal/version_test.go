@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/journal/internal/store"
 )
 
 func TestJournalVersions(t *testing.T) {
@@ -16,7 +17,7 @@ func TestJournalVersions(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			top := t.TempDir()
 			c := Config{Dirs: []string{filepath.Join(top, "work")}, Key: "key"}
-			file, link := filepath.Join(top, "work", "file"), filepath.Join(top, PlacePrefix+c.Key, versionLink)
+			file, link := filepath.Join(top, "work", "file"), filepath.Join(top, PlacePrefix+c.Key, store.VersionLink)
 			formattest.Write(t, file, "text")
 			j, err := Open(c)
 			formattest.Must(t, err)

@@ -8,6 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/unmapped"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // Records need no lock. A node looks, then publishes what it has found unless there is a record, and only then lets a
@@ -16,73 +18,73 @@ import (
 // visit records what the name of a spot leads to, and that file's attributes. Afterwards a file with a record is
 // a file of the epoch, and a file without one is newer. A name that cannot be recorded is reported.
 //
-// Expected errors: errMoved; ESTALE.
+// Expected errors: vfs.ErrMoved; ESTALE.
 func (e *epoch) visit(s *spot) error {
 	note := e.visitName
-	if s.name == "" {
+	if s.Name == "" {
 		note = e.visitUnnamed
 	}
-	err := e.v.store.withRoom(func() error { return note(s) })
-	if err == nil || errors.Is(err, errMoved) || errors.Is(err, unix.ESTALE) && !e.store.isGone() {
+	err := e.v.store.WithRoom(func() error { return note(s) })
+	if err == nil || errors.Is(err, vfs.ErrMoved) || errors.Is(err, unix.ESTALE) && !e.store.IsGone() {
 		return err
 	}
-	e.store.loseName(&s.dirEntry, err)
+	e.store.LoseName(&s.Entry, err)
 	return nil
 }
 
 func (e *epoch) visitName(s *spot) error {
-	isNew, err := e.enter(s.dir, s.v == nil && !e.v.store.inRoots(s.dir.path))
+	isNew, err := e.enter(s.Dir, s.v == nil && !e.v.store.InRoots(s.Dir.Path))
 	if err != nil {
 		return err
 	}
-	key, text := nameRecord(names, s.dir.id, s.name), string(s.file.id)
+	key, text := store.NameRecord(store.Names, s.Dir.ID, s.Name), string(s.File.ID)
 	if isNew {
-		key = nameRecord(made, s.dir.id, s.name)
+		key = store.NameRecord(store.Made, s.Dir.ID, s.Name)
 	}
-	if s.first = false; !isNew || s.file.id == nothing || s.writes || s.renamed { // else it may be somebody else's, and stays
-		if s.first, err = e.store.table.Put(key, text); err != nil {
+	if s.first = false; !isNew || s.File.ID == vfs.Nothing || s.writes || s.renamed { // else it may be somebody else's, and stays
+		if s.first, err = e.store.Table.Put(key, text); err != nil {
 			return err
 		}
 	}
 	if s.first {
-		e.v.store.space.added.add(0, e.v.recordCost())
+		e.v.store.Space.Added.Add(0, e.v.recordCost())
 		e.markVisited(s)
 	} else if e.passThrough(s) {
-		if !s.file.is(unix.S_IFDIR) {
+		if !s.File.Is(unix.S_IFDIR) {
 			e.watcher.Raced()
 		}
-		return errMoved // it may have waited for an arrival
+		return vfs.ErrMoved // it may have waited for an arrival
 	}
-	if s.file.id == nothing {
+	if s.File.ID == vfs.Nothing {
 		s.old = false
 		return nil
 	}
 	if s.first && isNew && s.writes {
-		e.store.markShared(s.file.id, s.path())
+		e.store.MarkShared(s.File.ID, s.Path())
 	}
 	// Whoever was first with the name may not have recorded the file yet.
 	if s.old = s.first && !isNew; !s.first && !isNew {
-		if text, _, err = e.store.table.Get(key); err != nil {
+		if text, _, err = e.store.Table.Get(key); err != nil {
 			return err
 		}
-		s.old = text == string(s.file.id)
+		s.old = text == string(s.File.ID)
 	}
 	if s.old {
 		return e.noteFile(s)
 	}
-	_, s.old, err = e.store.table.Get(record(inodes, s.file.id))
+	_, s.old, err = e.store.Table.Get(store.Record(store.Inodes, s.File.ID))
 	return err
 }
 
 // contended names a spot for gate.Contention.
-func contended(s *spot) string { return digest(string(s.dir.id) + "/" + s.name) }
+func contended(s *spot) string { return vfs.Digest(string(s.Dir.ID) + "/" + s.Name) }
 
 // passThrough tells other nodes that this one uses a name that it has not recorded, and reports whether that is new.
 func (e *epoch) passThrough(s *spot) bool {
-	if e.v.store.alone || e.hasVisited(s) {
+	if e.v.store.Alone || e.hasVisited(s) {
 		return false
 	}
-	e.store.contention().Visit(contended(s))
+	e.store.Contention().Visit(contended(s))
 	e.markVisited(s)
 	return true
 }
@@ -94,12 +96,12 @@ func (e *epoch) hasVisited(s *spot) bool {
 }
 
 func (e *epoch) markVisited(s *spot) {
-	if e.v.store.alone {
+	if e.v.store.Alone {
 		return
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if len(e.visited) >= mostCached {
+	if len(e.visited) >= store.MostCached {
 		clear(e.visited)
 	}
 	e.visited[s.key()] = true
@@ -107,7 +109,7 @@ func (e *epoch) markVisited(s *spot) {
 
 // visitUnnamed records the attributes of an open file, unless its only names are in journals.
 func (e *epoch) visitUnnamed(s *spot) error {
-	if s.old = e.store.has(record(inodes, s.file.id)); s.old || s.file.id == nothing || int(s.file.st.Nlink) <= e.v.store.holds(s.file.id) {
+	if s.old = e.store.Has(store.Record(store.Inodes, s.File.ID)); s.old || s.File.ID == vfs.Nothing || int(s.File.Stat.Nlink) <= e.v.store.Holds(s.File.ID) {
 		return nil
 	}
 	s.old = true
@@ -116,9 +118,9 @@ func (e *epoch) visitUnnamed(s *spot) error {
 
 // enter records the path to a directory, so that playback finds it, and reports whether the directory is newer than
 // the epoch. Of one that is outside, only the path is recorded.
-func (e *epoch) enter(d folder, outside bool) (isNew bool, err error) {
+func (e *epoch) enter(d vfs.Dir, outside bool) (isNew bool, err error) {
 	e.mu.Lock()
-	isNew, known := e.dirs[d.id]
+	isNew, known := e.dirs[d.ID]
 	e.mu.Unlock()
 	if known {
 		return isNew, nil
@@ -126,44 +128,44 @@ func (e *epoch) enter(d folder, outside bool) (isNew bool, err error) {
 	if isNew, err = e.reach(d, outside); err != nil {
 		return false, err
 	}
-	kind := names
+	kind := store.Names
 	if isNew {
-		kind = made
+		kind = store.Made
 	}
-	if _, err := e.store.table.Put(record(kind, d.id), ""); err != nil {
+	if _, err := e.store.Table.Put(store.Record(kind, d.ID), ""); err != nil {
 		return false, err
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if len(e.dirs) >= mostCached {
+	if len(e.dirs) >= store.MostCached {
 		clear(e.dirs)
 	}
-	e.dirs[d.id] = isNew
+	e.dirs[d.ID] = isNew
 	return isNew, nil
 }
 
 // reach is enter for a directory that this node does not know yet.
-func (e *epoch) reach(d folder, outside bool) (isNew bool, err error) {
-	parent, err := d.open("..")
+func (e *epoch) reach(d vfs.Dir, outside bool) (isNew bool, err error) {
+	parent, err := d.Open("..")
 	if err != nil {
 		return false, err
 	}
-	defer parent.close()
-	s := &spot{dirEntry: dirEntry{dir: parent, name: path.Base(d.path)}, v: e.v}
-	if outside || e.v.isTop(d.path) {
-		s.dir, s.name = d, ""
-		if s.file, err = d.look(""); err == nil {
-			_, err = e.store.table.Put(record(tops, d.id), d.path)
+	defer parent.Close()
+	s := &spot{Entry: vfs.Entry{Dir: parent, Name: path.Base(d.Path)}, v: e.v}
+	if outside || e.v.isTop(d.Path) {
+		s.Dir, s.Name = d, ""
+		if s.File, err = d.Look(""); err == nil {
+			_, err = e.store.Table.Put(store.Record(store.Tops, d.ID), d.Path)
 		}
 		if err != nil {
 			return false, err
 		}
 		return false, e.noteFile(s)
 	}
-	if err := s.look(e.v.store.remote); err != nil {
+	if err := s.look(e.v.store.Remote); err != nil {
 		return false, err
 	}
-	if s.file.id != d.id {
+	if s.File.ID != d.ID {
 		return e.astray(d)
 	}
 	err = e.visitName(s)
@@ -173,25 +175,25 @@ func (e *epoch) reach(d folder, outside bool) (isNew bool, err error) {
 // astray is reach for a directory that has been moved. On NFS this node may never learn where it is, if a program
 // works in it.
 //
-// Expected errors: errMoved, at first.
-func (e *epoch) astray(d folder) (isNew bool, _ error) {
+// Expected errors: vfs.ErrMoved, at first.
+func (e *epoch) astray(d vfs.Dir) (isNew bool, _ error) {
 	const attempts = 3
 	e.mu.Lock()
-	e.missed[d.id]++
-	missed := e.missed[d.id]
+	e.missed[d.ID]++
+	missed := e.missed[d.ID]
 	e.mu.Unlock()
 	switch {
 	case missed < attempts:
-		return false, errMoved
-	case e.store.has(record(inodes, d.id)): // whoever moved it has recorded that
+		return false, vfs.ErrMoved
+	case e.store.Has(store.Record(store.Inodes, d.ID)): // whoever moved it has recorded that
 		return false, nil
-	case e.store.has(record(made, d.id)):
+	case e.store.Has(store.Record(store.Made, d.ID)):
 		return true, nil
-	case !e.v.store.remote:
-		return false, errMoved
+	case !e.v.store.Remote:
+		return false, vfs.ErrMoved
 	}
-	e.v.store.report.tell(d.path + " was moved on another node: what is changed in it may not go back")
-	s := &spot{dirEntry: dirEntry{dir: d}}
+	e.v.store.Report.Tell(d.Path + " was moved on another node: what is changed in it may not go back")
+	s := &spot{Entry: vfs.Entry{Dir: d}}
 	if err := s.look(false); err != nil {
 		return false, err
 	}
@@ -200,60 +202,60 @@ func (e *epoch) astray(d folder) (isNew bool, _ error) {
 
 // noteFile records the attributes that a file was found with, not its contents.
 func (e *epoch) noteFile(s *spot) error {
-	f, key := s.file, record(inodes, s.file.id)
-	if e.store.table.Knows(key) {
+	f, key := s.File, store.Record(store.Inodes, s.File.ID)
+	if e.store.Table.Knows(key) {
 		return nil
 	}
-	if e.v.store.remote {
+	if e.v.store.Remote {
 		var err error
-		if f, err = s.dir.stat(s.name, unix.AT_STATX_FORCE_SYNC); err != nil {
+		if f, err = s.Dir.Stat(s.Name, unix.AT_STATX_FORCE_SYNC); err != nil {
 			return err
-		} else if f.id != s.file.id {
-			return errMoved
+		} else if f.ID != s.File.ID {
+			return vfs.ErrMoved
 		}
 	}
-	a := attributes{
-		mode: uint32(f.st.Mode), uid: f.st.Uid, gid: f.st.Gid, size: int64(f.st.Size),
-		mtime: unix.Timespec{Sec: f.st.Mtime.Sec, Nsec: int64(f.st.Mtime.Nsec)},
+	a := store.Attributes{
+		Mode: uint32(f.Stat.Mode), UID: f.Stat.Uid, GID: f.Stat.Gid, Size: int64(f.Stat.Size),
+		Mtime: unix.Timespec{Sec: f.Stat.Mtime.Sec, Nsec: int64(f.Stat.Mtime.Nsec)},
 	}
-	if e.v.store.format > 2 {
-		a.ino, a.ctime = f.st.Ino, f.ctime()
+	if e.v.store.Format > 2 {
+		a.Ino, a.Ctime = f.Stat.Ino, f.Ctime()
 	}
-	name := in(s.dir.fd, s.name)
-	a.uid, a.gid = unmapped.Owner(name, a.uid, a.gid)
-	if !f.is(unix.S_IFLNK) {
-		x, err := readXattrs(name)
-		if a.xattrs = len(x) > 0; a.xattrs {
-			err = e.store.saveXattrs(f.id, x)
+	name := vfs.PathIn(s.Dir.FD, s.Name)
+	a.UID, a.GID = unmapped.Owner(name, a.UID, a.GID)
+	if !f.Is(unix.S_IFLNK) {
+		x, err := vfs.ReadXattrs(name)
+		if a.Xattrs = len(x) > 0; a.Xattrs {
+			err = e.store.SaveXattrs(f.ID, x)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	first, err := e.store.table.Put(key, a.String())
+	first, err := e.store.Table.Put(key, a.String())
 	if first {
-		e.v.store.space.added.add(0, e.v.recordCost())
-		e.forgetParts(f.id) // it may have been outside until now
+		e.v.store.Space.Added.Add(0, e.v.recordCost())
+		e.forgetParts(f.ID) // it may have been outside until now
 	}
 	return err
 }
 
 // put makes a record that a call on a spot needs, and reports whether it is the first.
 func (e *epoch) put(s *spot, key, text string) (first bool) {
-	err := e.v.store.withRoom(func() (err error) {
-		first, err = e.store.table.Put(key, text)
+	err := e.v.store.WithRoom(func() (err error) {
+		first, err = e.store.Table.Put(key, text)
 		return err
 	})
 	if err != nil {
-		e.store.loseName(&s.dirEntry, fmt.Errorf("%s: %w", key, err))
+		e.store.LoseName(&s.Entry, fmt.Errorf("%s: %w", key, err))
 	}
 	return first
 }
 
 // commit writes the records and the evidence that have to precede a call.
 func (e *epoch) commit(s *spot) {
-	if err := e.v.store.withRoom(e.store.table.Commit); err != nil {
-		e.store.loseName(&s.dirEntry, err)
+	if err := e.v.store.WithRoom(e.store.Table.Commit); err != nil {
+		e.store.LoseName(&s.Entry, err)
 	}
 	e.watcher.Commit()
 }
@@ -261,66 +263,66 @@ func (e *epoch) commit(s *spot) {
 // keepRemoved gives a file of the epoch a name in the journal, before it may lose its last one. moves says that
 // the call may be completed by moving the file there instead.
 //
-// Expected errors: errMoved; an exclusion.
+// Expected errors: vfs.ErrMoved; an exclusion.
 func (p *preparation) keepRemoved(s *spot, moves bool) error {
-	e, f := p.e, s.file
+	e, f := p.e, s.File
 	switch {
-	case !s.old || f.is(unix.S_IFDIR):
+	case !s.old || f.Is(unix.S_IFDIR):
 		return nil
-	case !f.last() && p.v.store.alone && p.excludes < thisNode: // another call may remove the other name
+	case !f.Last() && p.v.store.Alone && p.excludes < thisNode: // another call may remove the other name
 		return thisNode
-	case unix.Faccessat(s.dir.fd, ".", unix.W_OK, 0) != nil && p.answers():
+	case unix.Faccessat(s.Dir.FD, ".", unix.W_OK, 0) != nil && p.answers():
 		return nil // the call fails
-	case e.store.canBeMade(f) && f.last():
-		e.put(s, record(unlinked, f.id), lastName)
+	case e.store.CanBeMade(f) && f.Last():
+		e.put(s, store.Record(store.Unlinked, f.ID), store.LastName)
 		return nil
-	case !f.last():
+	case !f.Last():
 		// Of two nodes that remove its names at once, one is the second. On NFS a name may be a silly one. Playback does not
 		// search followed trees.
-		first := e.put(s, record(unlinked, f.id), "-")
-		mayRemain := (first || p.v.store.alone) && !p.v.store.remote && !s.followed && int(f.st.Nlink)-p.v.store.holds(f.id) > 1
-		if e.store.canBeMade(f) || mayRemain && copyInsteadOfLink(e, s) {
+		first := e.put(s, store.Record(store.Unlinked, f.ID), "-")
+		mayRemain := (first || p.v.store.Alone) && !p.v.store.Remote && !s.followed && int(f.Stat.Nlink)-p.v.store.Holds(f.ID) > 1
+		if e.store.CanBeMade(f) || mayRemain && copyInsteadOfLink(e, s) {
 			return nil
 		}
 	}
-	p.v.store.space.added.add(f.takes(), 1)
-	err := p.v.store.withRoom(func() error { return e.linkIn(s) })
-	if err == nil || errors.Is(err, errMoved) {
+	p.v.store.Space.Added.Add(f.Takes(), 1)
+	err := p.v.store.WithRoom(func() error { return e.linkIn(s) })
+	if err == nil || errors.Is(err, vfs.ErrMoved) {
 		return err
 	}
 	// The file is another user's, or the file system has no links between directories.
-	e.put(s, record(unlinked, f.id), "-")
-	if e.commit(s); moves && !isFull(err) && p.answers() {
+	e.put(s, store.Record(store.Unlinked, f.ID), "-")
+	if e.commit(s); moves && !vfs.IsFull(err) && p.answers() {
 		if p.excludes < p.v.everywhere() {
 			return p.v.everywhere()
 		}
-		if p.in.Caller.Commit() && p.j.env.disk.rename(s.dir.fd, s.name, e.store.dir.fd, record(files, f.id), 0) == nil {
+		if p.in.Caller.Commit() && p.j.env.Disk.Rename(s.Dir.FD, s.Name, e.store.Dir.FD, store.Record(store.Files, f.ID), 0) == nil {
 			p.res.Answered = true
 			return nil
 		}
 	}
-	if !f.is(unix.S_IFREG) || isFull(err) {
-		e.store.loseFile(f.id, s.path(), err)
+	if !f.Is(unix.S_IFREG) || vfs.IsFull(err) {
+		e.store.LoseFile(f.ID, s.Path(), err)
 		return nil
 	}
-	return e.store.keepContents(&s.dirEntry)
+	return e.store.KeepContents(&s.Entry)
 }
 
 // linkIn links the file of a spot into the journal, unless that has it.
 func (e *epoch) linkIn(s *spot) error {
-	pinned, err := s.pin()
+	pinned, err := s.Pin()
 	if err != nil {
 		return err
 	}
-	defer pinned.close()
-	err = e.v.store.disk.do("link", func() error {
-		return unix.Linkat(unix.AT_FDCWD, in(pinned.fd, ""), e.store.dir.fd, record(files, s.file.id), unix.AT_SYMLINK_FOLLOW)
+	defer pinned.Close()
+	err = e.v.store.Disk.Do("link", func() error {
+		return unix.Linkat(unix.AT_FDCWD, vfs.PathIn(pinned.FD, ""), e.store.Dir.FD, store.Record(store.Files, s.File.ID), unix.AT_SYMLINK_FOLLOW)
 	})
 	switch {
 	case errors.Is(err, unix.EEXIST):
 		return nil
-	case vanished(err) && !e.store.isGone():
-		return errMoved
+	case vfs.Vanished(err) && !e.store.IsGone():
+		return vfs.ErrMoved
 	}
 	return err
 }

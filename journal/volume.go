@@ -15,11 +15,14 @@ import (
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/access"
 	"github.com/lampause/lampause/journal/internal/gate"
+	"github.com/lampause/lampause/journal/internal/outside"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // volume is the state of this process's recording on one file system.
 type volume struct {
-	store *diskVolume
+	store *store.Volume
 
 	gate    *gate.Gate
 	writes  *lazyWriteLog   // of all volumes
@@ -36,18 +39,18 @@ type volume struct {
 	events    *access.Events
 
 	mu        sync.Mutex // guards announced
-	announced map[fileID]bool
+	announced map[vfs.ID]bool
 
 	written   writtenPaths
 	late      lateWrites
-	appenders appenders
+	appenders outside.Appenders
 
 	inUse atomic.Bool // programs run, as far as this process has seen
 	claim string      // link name of the last Back's claim, until Flush; guarded by Journal.mu
 }
 
 func (j *Journal) newVolume(mount int) *volume {
-	v := &volume{store: newDiskVolume(&j.env, mount), writes: &j.writes, writers: j.writers}
+	v := &volume{store: store.NewVolume(&j.env, mount), writes: &j.writes, writers: j.writers}
 	v.late.v = v
 	return v
 }
@@ -61,28 +64,28 @@ func (j *Journal) addVolume(v *volume) {
 
 // isTop reports whether the name of a directory needs no record.
 func (v *volume) isTop(dir string) bool {
-	if v.store.inRoots(dir) {
-		return dir == "/" || !v.store.inRoots(path.Dir(dir))
+	if v.store.InRoots(dir) {
+		return dir == "/" || !v.store.InRoots(path.Dir(dir))
 	}
-	return slices.Contains(v.store.followed, dir) || !job.Within(dir, v.store.followed)
+	return slices.Contains(v.store.Followed, dir) || !job.Within(dir, v.store.Followed)
 }
 
 // begin makes the journal of an epoch, unless another node did.
-func (v *volume) begin(ctx context.Context, n job.Epoch, all diskVolumes) error {
+func (v *volume) begin(ctx context.Context, n job.Epoch, all store.Volumes) error {
 	v.forget()
 	v.announced = nil
 	v.written.flush()
-	if f, err := look(v.store.place.fd, ""); err != nil || f.st.Nlink == 0 {
+	if f, err := vfs.Look(v.store.Place.FD, ""); err != nil || f.Stat.Nlink == 0 {
 		v.gate.Close() // it uses v.peers
-		old := v.store.place
-		if err := v.store.settle(all); err != nil { // somebody removed it
-			v.store.place.close()
-			v.store.place = old // still identifies files that are not the program's own
+		old := v.store.Place
+		if err := v.store.Settle(all); err != nil { // somebody removed it
+			v.store.Place.Close()
+			v.store.Place = old // still identifies files that are not the program's own
 			return err
 		}
-		old.close()
+		old.Close()
 	}
-	names, err := list(v.store.place.fd, "")
+	names, err := vfs.List(v.store.Place.FD, "")
 	if err == nil && slices.Contains(names, stopDir) {
 		err = dropStop(v.store)
 	}
@@ -91,8 +94,8 @@ func (v *volume) begin(ctx context.Context, n job.Epoch, all diskVolumes) error 
 	}
 	for _, name := range names {
 		// The claims stay, for nodes that missed them.
-		if strings.HasPrefix(name, claimed) && strings.HasSuffix(name, played) || strings.HasPrefix(name, recheck) || name == outsideStop {
-			_ = v.store.disk.unlink(v.store.place.fd, name)
+		if strings.HasPrefix(name, claimed) && strings.HasSuffix(name, store.PlayedSuffix) || strings.HasPrefix(name, store.RecheckPrefix) || name == outside.StopLog {
+			_ = v.store.Disk.Unlink(v.store.Place.FD, name)
 		}
 	}
 	for err = gate.ErrWaited; errors.Is(err, gate.ErrWaited); {
@@ -110,10 +113,10 @@ func (v *volume) begin(ctx context.Context, n job.Epoch, all diskVolumes) error 
 
 // start makes the journal, unless another node was quicker, while no node records in the one before.
 //
-// Expected errors: gate.ErrWaited; errLate; errVoid; those of the file system.
+// Expected errors: gate.ErrWaited; errLate; store.ErrVoid; those of the file system.
 func (v *volume) start(ctx context.Context, n job.Epoch) error {
 	begun := func() (bool, error) {
-		all, err := v.store.epochs()
+		all, err := v.store.Epochs()
 		if err == nil && len(all) > 0 && all[len(all)-1] > n {
 			err = errLate
 		}
@@ -130,42 +133,42 @@ func (v *volume) start(ctx context.Context, n job.Epoch) error {
 	if done, err := begun(); done {
 		return err
 	}
-	if err := v.store.forgetVoid(n); err != nil {
+	if err := v.store.ForgetVoid(n); err != nil {
 		return err
 	}
-	err = errors.Join(v.isOver(), v.store.withRoom(func() error { return v.store.make(n) }), v.store.raise(n))
-	if err != nil || v.store.found { // the process that records must not come before our records
+	err = errors.Join(v.isOver(), v.store.WithRoom(func() error { return v.store.MakeEpoch(n) }), v.store.Raise(n))
+	if err != nil || v.store.Found { // the process that records must not come before our records
 		return err
 	}
-	return v.store.retire()
+	return v.store.Retire()
 }
 
 var errLate = errors.New("a later epoch has begun")
 
 // drop removes the journals of some epochs.
 func (v *volume) drop(old func(job.Epoch) bool) error {
-	all, err := v.store.epochs()
+	all, err := v.store.Epochs()
 	if err != nil {
 		return err
 	}
 	for _, e := range all {
 		if old(e) {
-			err = errors.Join(err, v.store.discard(v.store.place.fd, epochName(e)))
+			err = errors.Join(err, v.store.Discard(v.store.Place.FD, store.EpochName(e)))
 		}
 	}
-	return errors.Join(err, dropOutside(v.store, old))
+	return errors.Join(err, outside.Drop(v.store, old))
 }
 
 // sweep removes in the background what was discarded.
 func (j *Journal) sweep() {
 	for _, v := range j.volumes {
-		names, _ := list(v.store.place.fd, "trash")
+		names, _ := vfs.List(v.store.Place.FD, "trash")
 		if len(names) == 0 {
 			continue
 		}
 		j.wg.Go(func() {
 			for _, n := range names {
-				_ = j.env.disk.removeAll(v.store.place.fd, path.Join("trash", n)) // the next sweep finds it again
+				_ = j.env.Disk.RemoveAll(v.store.Place.FD, path.Join("trash", n)) // the next sweep finds it again
 			}
 		})
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/call"
+	"github.com/lampause/lampause/journal/internal/planner"
 )
 
 // stoppedElsewhere returns a job that has written a result, a setting and an open log in a directory beside its own.
@@ -33,7 +34,7 @@ func stoppedElsewhere(t *testing.T, scratch bool) *watchedRig {
 func TestStoppedFilesElsewhereAreCompared(t *testing.T) {
 	r := stoppedElsewhere(t, false)
 	r.ok(errors.Join(os.Remove(r.path("result")), os.Remove(r.path(".setting"))))
-	if got, err := Conflicts(r.cfg, 1); err != nil || !slices.Equal(got, []job.Conflict{{Path: r.path("result"), What: wasRemoved}}) {
+	if got, err := Conflicts(r.cfg, 1); err != nil || !slices.Equal(got, []job.Conflict{{Path: r.path("result"), What: planner.WasRemoved}}) {
 		t.Error(got, err)
 	}
 }
@@ -60,7 +61,7 @@ func TestPurgedJournalIsNamed(t *testing.T) {
 
 func TestJobCannotChangeItsJournal(t *testing.T) {
 	r := newRig(t)
-	name := call.Name{Dir: unix.AT_FDCWD, Path: r.j.volumes[0].store.place.path + "/README"}
+	name := call.Name{Dir: unix.AT_FDCWD, Path: r.j.volumes[0].store.Place.Path + "/README"}
 	for op, want := range map[call.Op]unix.Errno{call.Unlink: 0, call.Permissions: 0, call.Overwrite: unix.ENOENT} {
 		if res, err := r.j.Prepare(call.Intent{Op: op, Name: name, Caller: &self{trusts: true}}); err != nil || !res.Answered || res.Errno != want {
 			t.Errorf("call %d: %+v, %v", op, res, err)

@@ -8,6 +8,9 @@ import (
 
 	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/internal/writelog"
+	"github.com/lampause/lampause/journal/internal/outside"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // writeLogLink is a link beside the epochs, to the directory of LogWrites.
@@ -20,7 +23,7 @@ const writeLogLink = "write-log"
 func LogWrites(c Config, dir string) error {
 	var errs []error
 	for _, place := range c.places() {
-		if err := os.Symlink(dir, filepath.Join(place, writeLogLink)); !absent(err) && !errors.Is(err, os.ErrExist) {
+		if err := os.Symlink(dir, filepath.Join(place, writeLogLink)); !vfs.Absent(err) && !errors.Is(err, os.ErrExist) {
 			errs = append(errs, err)
 		}
 	}
@@ -29,7 +32,7 @@ func LogWrites(c Config, dir string) error {
 
 // lazyWriteLog is opened at the job's first change.
 type lazyWriteLog struct {
-	first  *diskVolume // has the link
+	first  *store.Volume // has the link
 	once   sync.Once
 	writer *writelog.Writer
 }
@@ -38,7 +41,7 @@ type lazyWriteLog struct {
 func (v *volume) writeLog() *writelog.Writer {
 	l := v.writes
 	l.once.Do(func() {
-		if dir, err := readLink(l.first.place.fd, writeLogLink); err == nil && !v.store.found {
+		if dir, err := vfs.ReadLink(l.first.Place.FD, writeLogLink); err == nil && !v.store.Found {
 			l.writer = writelog.Create(mask.Reach(dir))
 		}
 	})
@@ -51,11 +54,11 @@ func (l *lazyWriteLog) close() {
 }
 
 // logOutsideName records a change outside of the covered directories.
-func (v *volume) logOutsideName(name string, op outsideOp) {
+func (v *volume) logOutsideName(name string, op outside.Op) {
 	switch op {
-	case opRemove, opMove:
+	case outside.OpRemove, outside.OpMove:
 		v.writeLog().Removed(name)
-	case opOpen, opReplace, opBlind:
+	case outside.OpOpen, outside.OpReplace, outside.OpBlind:
 		v.writeLog().Wrote(name)
 	default:
 	}

@@ -13,6 +13,8 @@ import (
 	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/access"
+	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // The job is frozen while files are copied at an epoch, hence these limits.
@@ -69,7 +71,7 @@ func (k *keeping) keep(w Writer, late bool, imaged map[string]bool) (note string
 		defer k.classifying.Unlock()
 		k.j.holdOutside(w, nil, true)
 		for _, v := range k.j.volumes {
-			v.inEpoch(func(e *epoch) { e.store.untrack() })
+			v.inEpoch(func(e *epoch) { e.store.Untrack() })
 		}
 		return w.path() + " is still on its way to the file server, which is slow: what is changed in place may stay", nil
 	}
@@ -82,7 +84,7 @@ func (k *keeping) keep(w Writer, late bool, imaged map[string]bool) (note string
 	}
 	defer unix.Close(fd)
 	for range mostAttempts {
-		if note, err = k.attempt(fd, w, imaged[w.path()]); !errors.Is(err, errMoved) {
+		if note, err = k.attempt(fd, w, imaged[w.path()]); !errors.Is(err, vfs.ErrMoved) {
 			break
 		}
 	}
@@ -102,20 +104,20 @@ func (k *keeping) attempt(fd int, w Writer, imaged bool) (note string, err error
 	k.j.holdOutside(w, s, false)
 	k.classifying.Unlock()
 	defer s.close()
-	if err != nil || s.v == nil || below(s.path(), s.v.store.place.path) {
+	if err != nil || s.v == nil || vfs.Below(s.Path(), s.v.store.Place.Path) {
 		return "", err
 	}
 	v := s.v
 	defer v.gate.Enter().Finish()
 	v.inEpoch(func(e *epoch) {
-		id, _, _ := v.store.at(fd).identify("") // else the look fails
-		defer e.store.lockFile(id, v.store.remote)()
-		if err = s.look(v.store.remote); err != nil || s.file.id != id {
-			err = errors.Join(err, errMoved)
+		id, _, _ := v.store.At(fd).Identify("") // else the look fails
+		defer e.store.LockFile(id, v.store.Remote)()
+		if err = s.look(v.store.Remote); err != nil || s.File.ID != id {
+			err = errors.Join(err, vfs.ErrMoved)
 			return
 		}
-		noted := v.store.remote && e.store.has(record(inodes, id))
-		if err = e.visit(s); err == nil && s.file.is(unix.S_IFREG) { // no attempt may follow noteAgain
+		noted := v.store.Remote && e.store.Has(store.Record(store.Inodes, id))
+		if err = e.visit(s); err == nil && s.File.Is(unix.S_IFREG) { // no attempt may follow noteAgain
 			again := noted && e.noteAgain(s)
 			w.Imaged = imaged
 			note, err = k.hold(e, s, w, again)
@@ -127,24 +129,24 @@ func (k *keeping) attempt(fd int, w Writer, imaged bool) (note string, err error
 
 // hold records how a regular file is open, and saves what writes through that descriptor could destroy.
 func (k *keeping) hold(e *epoch, s *spot, w Writer, again bool) (note string, err error) {
-	f := s.file
+	f := s.File
 	mapped := w.Update && w.Mapped != nil && w.Mapped()
 	announced := w.Announced && !w.Append && !w.Leased && !again && (w.Mapped == nil || !w.Mapped())
 	if note, err = k.keepContents(e, s, w, again, announced); err != nil {
 		return "", err
 	}
-	h := holding{appends: w.Append, stamp: f.stamp()}
-	if rec := record(holdings, f.id); !h.appends || !e.store.has(rec) {
-		if h.appends && !w.Leased && !e.v.store.remote { // there, other nodes' writes may still be arriving
-			h.ends = endsOf(in(s.dir.fd, s.name), h.Size)
+	h := store.Holding{Appends: w.Append, Stamp: f.Stamp()}
+	if rec := store.Record(store.Holdings, f.ID); !h.Appends || !e.store.Has(rec) {
+		if h.Appends && !w.Leased && !e.v.store.Remote { // there, other nodes' writes may still be arriving
+			h.Ends = store.EndsOf(vfs.PathIn(s.Dir.FD, s.Name), h.Size)
 		}
-		if e.store.table.Set(rec, h.String()) != nil {
-			e.store.untrack()
+		if e.store.Table.Set(rec, h.String()) != nil {
+			e.store.Untrack()
 		}
 	}
 	var flags access.Flags
 	switch {
-	case mapped, s.name == "": // the last close comes when the mapping goes, and mappings are not counted
+	case mapped, s.Name == "": // the last close comes when the mapping goes, and mappings are not counted
 		flags = access.Blind
 	case w.Append:
 		flags = access.Appends
@@ -154,36 +156,36 @@ func (k *keeping) hold(e *epoch, s *spot, w Writer, again bool) (note string, er
 		flags = access.Update
 	}
 	if flags&access.Update == 0 {
-		e.v.logWritten(s.path())
+		e.v.logWritten(s.Path())
 	}
-	e.watcher.Hold(s.watched(), s.name, f.found(), flags, w.File)
+	e.watcher.Hold(s.watched(), s.Name, f.Found(), flags, w.File)
 	return note, nil
 }
 
 func (k *keeping) keepContents(e *epoch, s *spot, w Writer, again, announced bool) (note string, err error) {
-	f, size := s.file, s.file.stamp().Size
+	f, size := s.File, s.File.Stamp().Size
 	switch {
-	case !s.old || w.Append && !again && !w.Leased || !e.store.mustCopy(f.id):
+	case !s.old || w.Append && !again && !w.Leased || !e.store.MustCopy(f.ID):
 		return "", nil
 	case w.Leased:
-		note = s.path() + " has a lease (F_SETLEASE) that a copy would break: what is changed in place stays"
-		return note, e.store.note(record(losses, f.id), inDoubt+note)
+		note = s.Path() + " has a lease (F_SETLEASE) that a copy would break: what is changed in place stays"
+		return note, e.store.Note(store.Record(store.Losses, f.ID), store.InDoubt+note)
 	case announced:
-		e.v.announce(f.id)
+		e.v.announce(f.ID)
 		return "", nil
 	case again || size <= largestAtEpoch && k.takeQuick(size):
-		return "", e.store.keepLocked(&s.dirEntry)
-	case w.Imaged || e.store.shares(&s.dirEntry):
+		return "", e.store.KeepLocked(&s.Entry)
+	case w.Imaged || e.store.Shares(&s.Entry):
 		return "", nil
-	case w.Copy && k.mayCopy(e.v, min(size, f.takes())):
-		return "", e.store.keepLocked(&s.dirEntry)
+	case w.Copy && k.mayCopy(e.v, min(size, f.Takes())):
+		return "", e.store.KeepLocked(&s.Entry)
 	case !w.Update:
-		e.store.sample(&s.dirEntry)
+		e.store.Sample(&s.Entry)
 		return "", nil
 	}
-	note = s.path() + " (" + job.SizeText(size) + ") is too large to be kept at each checkpoint: what is changed in place stays"
-	k.j.env.tracker.recordLoss(e.store.n, note)
-	return note, e.store.note(record(losses, f.id), note)
+	note = s.Path() + " (" + job.SizeText(size) + ") is too large to be kept at each checkpoint: what is changed in place stays"
+	k.j.env.Losses.RecordLoss(e.store.N, note)
+	return note, e.store.Note(store.Record(store.Losses, f.ID), note)
 }
 
 func (k *keeping) takeQuick(bytes int64) bool { return take(&k.left, bytes) }
@@ -202,7 +204,7 @@ func take(budget *atomic.Int64, n int64) bool {
 // a file that cannot be rolled back.
 func (k *keeping) mayCopy(v *volume, bytes int64) bool {
 	budget := new(atomic.Int64)
-	if budget.Store(min(v.store.largest, defaultLargest)); v.store.remote {
+	if budget.Store(min(v.store.Largest, defaultLargest)); v.store.Remote {
 		budget.Store(budget.Load() / 8)
 	}
 	left, _ := k.copied.LoadOrStore(v, budget)
@@ -211,7 +213,7 @@ func (k *keeping) mayCopy(v *volume, bytes int64) bool {
 
 // path returns the name of the file.
 func (w *Writer) path() string {
-	if name, err := readLink(unix.AT_FDCWD, w.File); err == nil {
+	if name, err := vfs.ReadLink(unix.AT_FDCWD, w.File); err == nil {
 		return name
 	}
 	return w.File // no descriptor
@@ -230,17 +232,17 @@ func (j *Journal) send(ctx context.Context, writers []Writer) (late map[int]bool
 		j.wg.Go(func() {
 			turns <- struct{}{}
 			defer func() { <-turns; sent <- i }()
-			if name, err := readLink(unix.AT_FDCWD, w.File); err == nil {
-				askAgain(unix.AT_FDCWD, name) // before it is opened again
+			if name, err := vfs.ReadLink(unix.AT_FDCWD, w.File); err == nil {
+				vfs.AskAgain(unix.AT_FDCWD, name) // before it is opened again
 			}
-			if f, err := j.env.disk.openToRead(w.File); err == nil {
-				_ = j.env.disk.do("sync", f.Sync) // the program gets any error at its next call
+			if f, err := j.env.Disk.OpenToRead(w.File); err == nil {
+				_ = j.env.Disk.Do("sync", f.Sync) // the program gets any error at its next call
 				_ = f.Close()
 			}
 		})
 	}
 	for len(late) > 0 {
-		wait, stop := context.WithTimeout(ctx, j.env.patience)
+		wait, stop := context.WithTimeout(ctx, j.env.Patience)
 		select {
 		case i := <-sent:
 			delete(late, i)
@@ -280,15 +282,15 @@ func (j *Journal) flush() (waits []chan struct{}) {
 			_ = dropStop(v.store)
 		}
 		v.claim = ""
-		if !v.store.remote {
+		if !v.store.Remote {
 			continue
 		}
 		done := make(chan struct{})
 		waits = append(waits, done)
-		fd := int(v.store.count.Fd()) // stays open as long as wg has goroutines
+		fd := int(v.store.Counter.Fd()) // stays open as long as wg has goroutines
 		j.wg.Go(func() {
 			defer close(done)
-			_ = j.env.disk.do("sync", func() error { return unix.Syncfs(fd) }) // refused data does not arrive later
+			_ = j.env.Disk.Do("sync", func() error { return unix.Syncfs(fd) }) // refused data does not arrive later
 		})
 	}
 	return waits
@@ -301,27 +303,27 @@ func (j *Journal) isRemote(w Writer) bool {
 		return false
 	}
 	defer func() { _ = unix.Close(fd) }()
-	_, mount, err := identify(fd, "")
-	return err == nil && slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.store.remote && v.store.reaches(mount) })
+	_, mount, err := vfs.Identify(fd, "")
+	return err == nil && slices.ContainsFunc(j.volumes, func(v *volume) bool { return v.store.Remote && v.store.Reaches(mount) })
 }
 
 // noteAgain notes a file again after all writes to it were flushed, because earlier records of
 // other nodes are stale. Nothing has changed since then, as all processes are frozen. It reports
 // whether the contents had been kept, and so must be kept again.
 func (e *epoch) noteAgain(s *spot) (again bool) {
-	id := s.file.id
-	if e.store.hasBlocks(id) { // the others abandoned the checkpoint and ran on
+	id := s.File.ID
+	if e.store.HasBlocks(id) { // the others abandoned the checkpoint and ran on
 		return false
 	}
-	_, again, _ = e.store.table.Reread(record(contents, id))
-	_, sampled, _ := e.store.table.Reread(record(samples, id))
-	for _, kind := range []string{inodes, contents, samples} {
-		_ = e.store.table.Remove(record(kind, id))
+	_, again, _ = e.store.Table.Reread(store.Record(store.Contents, id))
+	_, sampled, _ := e.store.Table.Reread(store.Record(store.Samples, id))
+	for _, kind := range []string{store.Inodes, store.Contents, store.Samples} {
+		_ = e.store.Table.Remove(store.Record(kind, id))
 	}
-	if err := e.v.store.withRoom(func() error { return e.noteFile(s) }); err != nil {
-		e.store.loseName(&s.dirEntry, err)
+	if err := e.v.store.WithRoom(func() error { return e.noteFile(s) }); err != nil {
+		e.store.LoseName(&s.Entry, err)
 	} else if sampled {
-		e.store.sample(&s.dirEntry)
+		e.store.Sample(&s.Entry)
 	}
 	return again
 }

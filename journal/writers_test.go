@@ -18,13 +18,13 @@ import (
 func TestSlowServer(t *testing.T) {
 	r := newRig(t)
 	r.create("a", "contents")
-	r.j.volumes[0].store.remote, r.j.env.patience = true, 20*time.Millisecond
+	r.j.volumes[0].store.Remote, r.j.env.Patience = true, 20*time.Millisecond
 	fd, err := unix.Open(filepath.Join(r.dir, "a"), unix.O_RDWR, 0)
 	r.ok(err)
 	defer func() { _ = unix.Close(fd) }()
 	answer := make(chan struct{})
 	defer close(answer)
-	r.j.env.disk.before = func(op string) error {
+	r.j.env.Disk.Before = func(op string) error {
 		if op == "sync" {
 			<-answer
 		}
@@ -52,7 +52,7 @@ func TestWrittenOver(t *testing.T) {
 		r.ok(err)
 		open, w = append(open, f), append(w, Writer{File: procfs.OwnFD(int(f.Fd()))})
 	}
-	r.j.volumes[0].store.cloneless.Store(true)
+	r.j.volumes[0].store.Cloneless.Store(true)
 	r.begin(1, w...)
 	want := snapshot(t, r.dir)
 	for _, f := range open {
@@ -84,8 +84,8 @@ func TestAddedBySeveral(t *testing.T) {
 	defer func() { _ = f.Close() }()
 	_, err = f.Seek(0, io.SeekEnd)
 	r.ok(err)
-	r.j.volumes[0].store.cloneless.Store(true)
-	r.j.volumes[0].store.remote = true
+	r.j.volumes[0].store.Cloneless.Store(true)
+	r.j.volumes[0].store.Remote = true
 	w := Writer{File: procfs.OwnFD(int(f.Fd()))}
 	r.begin(1, w)
 	for _, add := range []bool{false, true} { // the other node's descriptor

@@ -97,10 +97,15 @@ func Changes(flags int) bool {
 	return flags&(unix.O_ACCMODE|unix.O_CREAT|unix.O_TRUNC) != 0 && flags&(unix.O_PATH|unix.O_DIRECTORY) == 0
 }
 
+// Exclusive reports whether an open with these flags fails when there is a file.
+func Exclusive(flags int) bool {
+	const both = unix.O_CREAT | unix.O_EXCL
+	return flags&both == both
+}
+
 // Follows reports whether an open with these flags follows a symbolic link.
 func Follows(flags int) bool {
-	const exclusive = unix.O_CREAT | unix.O_EXCL
-	return flags&unix.O_NOFOLLOW == 0 && flags&exclusive != exclusive
+	return flags&unix.O_NOFOLLOW == 0 && !Exclusive(flags)
 }
 
 // NodeKind returns the Flags of a Make by mknod(2), and whether the kernel accepts that kind.

@@ -1,0 +1,157 @@
+package store
+
+import (
+	"fmt"
+	"math"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/journal/internal/access"
+	"github.com/lampause/lampause/journal/internal/vfs"
+)
+
+// Jobs on different machines may append to one file while each has it open. No event tells one about
+// the other, so they look into each other's journals, which are side by side.
+
+// Neighbours are the other jobs that may append to the files of a volume. It is safe for concurrent use.
+type Neighbours struct {
+	v *Volume
+
+	mu       sync.Mutex
+	appended map[vfs.ID]appended // since other jobs were told
+}
+
+// appended is a file that this node has opened with O_APPEND.
+type appended struct {
+	path string
+	end  int64 // beyond this length it has not written
+}
+
+// appendsState is that of the record in accesses which leads other jobs to the sessions. It has the length that the job found.
+const appendsState = "appends"
+
+// Appending tells other jobs that this one has opened a file with O_APPEND.
+func (e *Epoch) Appending(f access.File, path string) {
+	const most = 64 // each costs a look-up in every other job's journal
+	n, id := &e.Volume.Neighbours, vfs.ID(f.ID)
+	n.mu.Lock()
+	if n.appended == nil {
+		n.appended = map[vfs.ID]appended{}
+	}
+	_, known := n.appended[id]
+	if known = known || len(n.appended) < most; known {
+		n.appended[id] = appended{path, math.MaxInt64}
+	}
+	if n.mu.Unlock(); known && e.Volume.Format > 1 {
+		_ = e.Note(Record(Accesses, id), fmt.Sprint(appendsState, " ", f.Size, " 0")) // else their lines are set aside
+	}
+}
+
+// AppendedUpTo notes the length at which this node has closed a file that it appended to.
+func (n *Neighbours) AppendedUpTo(id string, end int64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if a, ok := n.appended[vfs.ID(id)]; ok {
+		n.appended[vfs.ID(id)] = appended{a.path, end}
+	}
+}
+
+// Journals lists the journals of epochs that other running jobs keep of this volume's directories.
+func (n *Neighbours) Journals() (journals []string) {
+	parent := path.Dir(n.v.Place.Path)
+	all, _ := os.ReadDir(parent) // what cannot be read gives no evidence
+	for _, d := range all {
+		place := path.Join(parent, d.Name())
+		if !strings.HasPrefix(d.Name(), PlacePrefix) || place == n.v.Place.Path || !slices.ContainsFunc(n.v.Dirs(), func(dir string) bool { return AlsoCovers(place, dir) }) {
+			continue
+		}
+		if CheckVersionLink(unix.AT_FDCWD, place+"/"+VersionLink, place) != nil {
+			continue
+		}
+		names, _ := vfs.List(unix.AT_FDCWD, place)
+		for _, name := range names {
+			if _, ok := EpochNamed(name); ok {
+				journals = append(journals, path.Join(place, name))
+			}
+		}
+	}
+	return journals
+}
+
+// accessIn returns what another job's journal of an epoch says about a file, and the length that it would restore.
+func (n *Neighbours) accessIn(journal string, id vfs.ID) (a access.Verdict, length int64, noted bool) {
+	if n.v.Remote {
+		_, _ = vfs.StatFresh(unix.AT_FDCWD, path.Join(journal, Accesses))
+	}
+	text, err := os.Readlink(path.Join(journal, Record(Accesses, id)))
+	if err != nil {
+		return a, 0, false
+	}
+	if a = ParseAccess(text); a.State == appendsState {
+		evidence, _ := ReadSessions(unix.AT_FDCWD, journal) // what cannot be read gives no evidence
+		if length, a = a.Left.Size, evidence.Judge(string(id), nil, n.v.Differ); a.State == access.None {
+			a.State = access.Open
+		}
+		return a, length, length > 0 || a.State == access.Unknown
+	}
+	text, err = os.Readlink(path.Join(journal, Record(Inodes, id)))
+	theirs, _ := parseAttributes(text) // none: the file is new to them
+	return a, theirs.Size, err == nil
+}
+
+// MarkAppends marks the files that this node has appended to in the journals of jobs that would cut
+// those lines off. It is called before this job's own records of them go.
+func (n *Neighbours) MarkAppends() {
+	n.mu.Lock()
+	mine := make(map[vfs.ID]appended, len(n.appended))
+	for id, a := range n.appended {
+		if mine[id] = a; a.end != math.MaxInt64 {
+			delete(n.appended, id)
+		}
+	}
+	n.mu.Unlock()
+	if len(mine) == 0 {
+		return
+	}
+	for _, journal := range n.Journals() {
+		for id, a := range mine {
+			theirs, length, _ := n.accessIn(journal, id)
+			if theirs.State == access.None {
+				continue
+			}
+			if f, err := n.v.LookFresh(unix.AT_FDCWD, a.path); err == nil && f.ID == id && min(a.end, f.Stamp().Size) > length {
+				_ = unix.Symlink(shorten(a.path), path.Join(journal, Record(Shared, id))) // else they set the lines aside
+			}
+		}
+	}
+}
+
+// Wrote reports whether another job may have written to a file beyond a length.
+func (n *Neighbours) Wrote(journals []string, id vfs.ID, beyond int64) bool {
+	newest := map[string]uint64{} // by place
+	for _, journal := range journals {
+		number, _ := EpochNamed(path.Base(journal))
+		newest[path.Dir(journal)] = max(newest[path.Dir(journal)], uint64(number))
+	}
+	for _, journal := range journals {
+		a, _, noted := n.accessIn(journal, id)
+		number, _ := EpochNamed(path.Base(journal))
+		closed := a.State == access.Closed || a.State == access.Own
+		if closed && a.Left.Size > beyond {
+			return true
+		}
+		if a.State == access.None || closed || uint64(number) != newest[path.Dir(journal)] {
+			continue
+		}
+		// They have noted a change, or it is a file that they created before this job came to it.
+		if noted || beyond > 0 && a.State == access.Open {
+			return true
+		}
+	}
+	return false
+}
