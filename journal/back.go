@@ -7,11 +7,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/playback"
 	"github.com/lampause/lampause/journal/internal/store"
 )
 
 // back plays the journals of a volume back, unless another node has the claim.
-func (v *volume) back(ctx context.Context, r rollback, to job.Epoch, claim string) (notes []job.Note, err error) {
+func (v *volume) back(ctx context.Context, r playback.Rollback, to job.Epoch, claim string) (notes []job.Note, err error) {
 	v.forget()
 	v.inUse.Store(false)
 	v.claim = claimed + claim
@@ -26,20 +27,20 @@ func (v *volume) back(ctx context.Context, r rollback, to job.Epoch, claim strin
 	if err := v.late.joined(to); err != nil || taken != nil {
 		return nil, err
 	}
-	mark, err := r.markPlaying(ctx)
+	mark, err := r.MarkPlaying(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = mark.Close() }()
 	if !v.store.Has(to) {
-		if err := r.resume(ctx, mark); err != nil { // a playback from the job's former life
+		if err := r.Resume(ctx, mark); err != nil { // a playback from the job's former life
 			return nil, err
 		}
 		return v.stay(to)
 	}
 	defer v.forget()
 	overruns, _ := v.late.overruns() // those that cannot be read stay
-	if notes, err = r.run(ctx, mark, to); err == nil {
+	if notes, err = r.Run(ctx, mark, to); err == nil {
 		if len(notes) == 0 { // else what was overrun may be among the files that stay
 			v.late.undone(overruns, to)
 		}
@@ -74,11 +75,11 @@ func CheckRoom(ctx context.Context, cfg Config, to job.Epoch) error {
 	j.trees.attach()
 	var errs []error
 	for _, v := range j.volumes {
-		errs = append(errs, j.rollbackOf(v).checkRoom(ctx, to))
+		errs = append(errs, j.rollbackOf(v).CheckRoom(ctx, to))
 	}
 	return errors.Join(errs...)
 }
 
-func (j *Journal) rollbackOf(v *volume) rollback {
-	return newRollback(v.store, j.stores, j.onConflict)
+func (j *Journal) rollbackOf(v *volume) playback.Rollback {
+	return playback.New(v.store, j.stores, j.onConflict)
 }

@@ -40,7 +40,7 @@ func (j *Journal) conflicts(ctx context.Context, to job.Epoch) (all []job.Confli
 		if !v.store.Has(to) {
 			continue
 		}
-		found, err := j.rollbackOf(v).conflicts(ctx, to)
+		found, err := j.rollbackOf(v).Conflicts(ctx, to)
 		if all = append(all, found...); err != nil {
 			return nil, fmt.Errorf("journal: %s: %w", v.store.Place.Path, err)
 		}

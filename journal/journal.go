@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/outside"
+	"github.com/lampause/lampause/journal/internal/playback"
 	"github.com/lampause/lampause/journal/internal/store"
 )
 
@@ -272,7 +273,7 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 	}
 	j.outcome = outside.Outcome{Settled: map[string]bool{}}
 	if notes, err = backLogs(j, to, claim); err != nil {
-		return notes, fmt.Errorf("journal: output files: %w", j.rollbackOf(j.volumes[0]).explainFull(ctx, to, err))
+		return notes, fmt.Errorf("journal: output files: %w", j.rollbackOf(j.volumes[0]).ExplainFull(ctx, to, err))
 	}
 	for _, t := range wiped {
 		_ = j.env.Disk.Unlink(j.volumes[0].store.Place.FD, t.link()) // another node may be quicker
@@ -282,7 +283,7 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 	}
 	more, err := j.logsOf(j.volumes[0]).RollBack(ctx, to, &j.outcome) // first: a playback would look like a change by somebody else
 	if notes = append(notes, more...); err != nil {
-		return notes, fmt.Errorf("journal: files outside of %s: %w", j.volumes[0].store.Dirs()[0], j.rollbackOf(j.volumes[0]).explainFull(ctx, to, err))
+		return notes, fmt.Errorf("journal: files outside of %s: %w", j.volumes[0].store.Dirs()[0], j.rollbackOf(j.volumes[0]).ExplainFull(ctx, to, err))
 	}
 	for _, v := range j.volumes {
 		more, err := v.back(ctx, j.rollbackOf(v), to, claim)
@@ -292,7 +293,7 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 			}
 		}
 		if err != nil {
-			return notes, fmt.Errorf("journal: back to epoch %d in %s: %w", to, v.store.Place.Path, j.rollbackOf(v).explainFull(ctx, to, err))
+			return notes, fmt.Errorf("journal: back to epoch %d in %s: %w", to, v.store.Place.Path, j.rollbackOf(v).ExplainFull(ctx, to, err))
 		}
 	}
 	j.env.Losses.TrackRollback(to, j.stores)
@@ -301,7 +302,7 @@ func (j *Journal) back(ctx context.Context, to job.Epoch, claim string) (notes [
 }
 
 // ErrUnknownEpoch says that there is no journal of the epoch to return to.
-var ErrUnknownEpoch = errUnknownEpoch
+var ErrUnknownEpoch = playback.ErrUnknownEpoch
 
 // End removes all journals of the job: its files are final. Every node may call it. If a playback
 // was killed, End completes it first, because some files then exist only in a journal.

@@ -13,7 +13,7 @@ func (j *Journal) Pending(to job.Epoch, name string) bool {
 			return true
 		}
 		for _, n := range all {
-			if n >= to && v.store.Has(to) && j.rollbackOf(v).touched(n, name) {
+			if n >= to && v.store.Has(to) && j.rollbackOf(v).Touched(n, name) {
 				return true
 			}
 		}

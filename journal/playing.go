@@ -6,6 +6,7 @@ import (
 
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/playback"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
@@ -23,7 +24,7 @@ func (j *Journal) Finish() error {
 	var errs []error
 	for _, v := range j.volumes {
 		v.forget()
-		mark, err := j.rollbackOf(v).finish()
+		mark, err := j.rollbackOf(v).Finish()
 		if err == nil {
 			err = mark.Close()
 		}
@@ -34,7 +35,7 @@ func (j *Journal) Finish() error {
 }
 
 // remove removes the place, once no file of the job is in it.
-func (v *volume) remove(r rollback) error {
+func (v *volume) remove(r playback.Rollback) error {
 	if err := v.store.CheckVersion(); err != nil {
 		return err
 	}
@@ -46,7 +47,7 @@ func (v *volume) remove(r rollback) error {
 		return err
 	}
 	defer parent.Close()
-	mark, err := r.finish()
+	mark, err := r.Finish()
 	if vfs.Vanished(err) {
 		return nil // another node was quicker
 	}

@@ -194,7 +194,7 @@ func TestRanOn(t *testing.T) {
 func TestLostPlayer(t *testing.T) {
 	r := newRig(t)
 	v := r.j.volumes[0]
-	lost, err := r.j.rollbackOf(v).markPlaying(t.Context())
+	lost, err := r.j.rollbackOf(v).MarkPlaying(t.Context())
 	r.ok(err)
 	defer func() { _ = lost.Close() }()
 	r.ok(lost.Truncate(7))
@@ -202,7 +202,7 @@ func TestLostPlayer(t *testing.T) {
 	stop() // nobody has to wait for the lock
 	for step, killed := 1, true; killed; step++ {
 		r.j.env.Disk.Before = killAt(step)
-		mark, err := r.j.rollbackOf(v).markPlaying(at)
+		mark, err := r.j.rollbackOf(v).MarkPlaying(at)
 		if killed = errors.Is(err, errKilled); !killed {
 			r.ok(err)
 			r.ok(mark.Close())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/playback"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
@@ -26,7 +27,7 @@ func ListRewrites(c Config, e job.Epoch) (map[uint64][]fileid.Change, error) {
 		if vfs.LeadsNowhere(err) || seen[id] {
 			continue
 		}
-		log, unread := readRewrites(dir)
+		log, unread := playback.ReadRewrites(dir)
 		if err := errors.Join(err, unread); err != nil {
 			return nil, fmt.Errorf("journal: %s: %w", dir, err)
 		}

@@ -95,7 +95,7 @@ func (j *Journal) Forget(context.Context) error {
 	var errs []error
 	for _, v := range j.volumes {
 		v.forget()
-		mark, err := j.rollbackOf(v).finish()
+		mark, err := j.rollbackOf(v).Finish()
 		if err != nil {
 			errs = append(errs, err)
 			continue

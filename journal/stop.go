@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/journal/internal/playback"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
@@ -71,7 +72,7 @@ func (j *Journal) heartbeat(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(heartbeatEvery):
+		case <-time.After(playback.HeartbeatEvery):
 		}
 		j.mu.RLock()
 		for _, v := range j.volumes {
@@ -101,7 +102,7 @@ func RecordStop(cfg Config) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
 	defer cancel()
 	for _, v := range j.volumes {
-		if failed := errors.Join(j.rollbackOf(v).recordStop(ctx), j.logsOf(v).RecordStop()); failed != nil && !vfs.Vanished(failed) {
+		if failed := errors.Join(j.rollbackOf(v).RecordStop(ctx), j.logsOf(v).RecordStop()); failed != nil && !vfs.Vanished(failed) {
 			err = errors.Join(err, fmt.Errorf("journal: record the state of the files in %s: %w", v.store.Place.Path, failed))
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/journal/internal/access"
 	"github.com/lampause/lampause/journal/internal/gate"
 	"github.com/lampause/lampause/journal/internal/outside"
+	"github.com/lampause/lampause/journal/internal/playback"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
@@ -86,8 +87,8 @@ func (v *volume) begin(ctx context.Context, n job.Epoch, all store.Volumes) erro
 		old.Close()
 	}
 	names, err := vfs.List(v.store.Place.FD, "")
-	if err == nil && slices.Contains(names, stopDir) {
-		err = dropStop(v.store)
+	if err == nil && slices.Contains(names, playback.StopDir) {
+		err = playback.DropStop(v.store)
 	}
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/playback"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
@@ -42,7 +43,7 @@ func listImaged(j *Journal, n job.Epoch, writers []Writer) {
 func lostTrees(j *Journal, to job.Epoch) (lost, wiped []followedTree) {
 	for _, t := range j.trees.attach() {
 		inTree := func(name string) bool { return vfs.Below(name, t.root) }
-		restored := to == 0 || slices.ContainsFunc(slices.Collect(maps.Keys(imagedSince(j.stores, j.onConflict, to))), inTree)
+		restored := to == 0 || slices.ContainsFunc(slices.Collect(maps.Keys(playback.ImagedSince(j.stores, j.onConflict, to))), inTree)
 		if restored && isWiped(t.root) {
 			wiped = append(wiped, t)
 		} else {

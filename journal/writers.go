@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/access"
+	"github.com/lampause/lampause/journal/internal/playback"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
@@ -279,7 +280,7 @@ func (j *Journal) flush() (waits []chan struct{}) {
 		v.quiesce()
 		v.forget()               // a rollback opens the files, too
 		if v.inUse.Swap(false) { // where locks are local, another node may have taken the job for stopped
-			_ = dropStop(v.store)
+			_ = playback.DropStop(v.store)
 		}
 		v.claim = ""
 		if !v.store.Remote {

@@ -1,4 +1,4 @@
-package journal
+package playback
 
 import (
 	"context"
@@ -34,7 +34,7 @@ type plan struct {
 	blind    bool   // a restart cannot look for conflicts, so it names all that it sets aside
 }
 
-func (r rollback) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*plan, error) {
+func (r Rollback) plan(ctx context.Context, to job.Epoch, on job.OnConflict) (*plan, error) {
 	pl := &plan{
 		on:    on,
 		store: *r.v.AsideStore(),
@@ -177,7 +177,7 @@ func (s *survey) dropRecords(id vfs.ID, kinds ...string) error {
 
 // restoreStop sets aside what others have put in the place of the job's files since it stopped, and brings
 // those back, as far as they were copied.
-func (pl *plan) restoreStop(ctx context.Context, r rollback, to job.Epoch) error {
+func (pl *plan) restoreStop(ctx context.Context, r Rollback, to job.Epoch) error {
 	s, err := r.survey(ctx, to)
 	if err != nil {
 		return err
@@ -249,7 +249,7 @@ func (pl *plan) apply(c aside.Change) error {
 }
 
 // linkAside makes the store of a followed tree known beside the first journal, as it outlives the links to that tree.
-func (r rollback) linkAside() {
+func (r Rollback) linkAside() {
 	if store := r.v.AsideStore().Dir; len(r.v.Roots) == 0 && len(r.all) > 0 {
 		_ = os.Symlink(store, r.all[0].AsideStore().Dir+"."+vfs.Digest(store)) // else lam aside finds it from its directory
 	}

@@ -1,4 +1,4 @@
-package journal
+package playback
 
 import (
 	"golang.org/x/sys/unix"
@@ -8,8 +8,8 @@ import (
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
-// imagedSince returns the paths that a restart from an epoch restores, or that the job then creates again.
-func imagedSince(all store.Volumes, on job.OnConflict, from job.Epoch) map[string]bool {
+// ImagedSince returns the paths that a restart from an epoch restores, or that the job then creates again.
+func ImagedSince(all store.Volumes, on job.OnConflict, from job.Epoch) map[string]bool {
 	if !all[0].Found && on == job.ConflictLeave { // a recovery, whose survivors keep their scratch files
 		return nil
 	}

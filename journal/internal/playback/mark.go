@@ -1,4 +1,4 @@
-package journal
+package playback
 
 import (
 	"context"
@@ -17,8 +17,8 @@ import (
 
 var errFinal = errors.New("the journals are being removed")
 
-// markPlaying keeps the journals from being removed until the file is closed.
-func (r rollback) markPlaying(ctx context.Context) (*os.File, error) {
+// MarkPlaying keeps the journals from being removed until the file is closed.
+func (r Rollback) MarkPlaying(ctx context.Context) (*os.File, error) {
 	f, err := r.v.OpenFile(store.Playing)
 	if err != nil {
 		return nil, err
@@ -43,7 +43,7 @@ func (r rollback) markPlaying(ctx context.Context) (*os.File, error) {
 
 // replaceMark replaces the file that a lost node has locked. At every moment there is a file that
 // gives the epoch.
-func (r rollback) replaceMark(size int64) (*os.File, error) {
+func (r Rollback) replaceMark(size int64) (*os.File, error) {
 	d, tmp := r.v.Disk, store.Playing+"-"+rand.Text()
 	f, err := d.Create(r.v.Place.FD, tmp, 0)
 	if err != nil {
@@ -59,8 +59,8 @@ func (r rollback) replaceMark(size int64) (*os.File, error) {
 	return f, nil
 }
 
-// finish completes a playback that was killed, and blocks new playbacks until the file is closed.
-func (r rollback) finish() (*os.File, error) {
+// Finish completes a playback that was killed, and blocks new playbacks until the file is closed.
+func (r Rollback) Finish() (*os.File, error) {
 	for {
 		f, err := r.v.OpenFile(store.Playing)
 		if err != nil {
@@ -79,7 +79,7 @@ func (r rollback) finish() (*os.File, error) {
 			return nil, errors.Join(store.ErrPlaying, f.Close())
 		}
 		if err == nil {
-			err = r.resume(context.Background(), f)
+			err = r.Resume(context.Background(), f)
 		}
 		if err != nil {
 			return nil, errors.Join(err, f.Close())
@@ -89,8 +89,8 @@ func (r rollback) finish() (*os.File, error) {
 	}
 }
 
-// resume completes the playback that mark records.
-func (r rollback) resume(ctx context.Context, mark *os.File) error {
+// Resume completes the playback that mark records.
+func (r Rollback) Resume(ctx context.Context, mark *os.File) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(mark.Fd()), &st); err != nil || st.Size == 0 {
 		return err
@@ -99,7 +99,7 @@ func (r rollback) resume(ctx context.Context, mark *os.File) error {
 	if err != nil {
 		return err
 	}
-	if _, err := r.playTo(ctx, mark, to, job.ConflictLeave); err != nil && !errors.Is(err, errUnknownEpoch) {
+	if _, err := r.playTo(ctx, mark, to, job.ConflictLeave); err != nil && !errors.Is(err, ErrUnknownEpoch) {
 		return fmt.Errorf("files are on their way back to epoch %d: %w", to, err)
 	}
 	return nil
@@ -110,7 +110,7 @@ func (r rollback) resume(ctx context.Context, mark *os.File) error {
 func toStart() string { return path.Join(store.EpochName(0), store.Playing) }
 
 // markTarget records in mark that a playback to an epoch is unfinished.
-func (r rollback) markTarget(mark *os.File, to job.Epoch) error {
+func (r Rollback) markTarget(mark *os.File, to job.Epoch) error {
 	var err error
 	switch {
 	case to == 0:
@@ -127,7 +127,7 @@ func (r rollback) markTarget(mark *os.File, to job.Epoch) error {
 }
 
 // markedTarget is the inverse of markTarget, for a mark that is not empty.
-func (r rollback) markedTarget(length int64) (job.Epoch, error) {
+func (r Rollback) markedTarget(length int64) (job.Epoch, error) {
 	if length == 1 {
 		if _, err := vfs.ReadLink(r.v.Place.FD, toStart()); !vfs.Vanished(err) {
 			return 0, err

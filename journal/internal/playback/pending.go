@@ -1,4 +1,4 @@
-package journal
+package playback
 
 import (
 	"path"
@@ -10,8 +10,8 @@ import (
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
-// touched reports whether the playback of an epoch may change what a path leads to. The job may run meanwhile.
-func (r rollback) touched(n job.Epoch, name string) bool {
+// Touched reports whether the playback of an epoch may change what a path leads to. The job may run meanwhile.
+func (r Rollback) Touched(n job.Epoch, name string) bool {
 	e, err := r.v.Open(n)
 	if err != nil {
 		return true

@@ -1,4 +1,4 @@
-package journal
+package playback
 
 import (
 	"encoding/json"
@@ -22,8 +22,8 @@ import (
 // changed since the epoch. One node plays the journal back, and all read that file.
 const rewrites = "rewrites"
 
-// readRewrites returns the list in the journal of an epoch, which is the directory dir.
-func readRewrites(dir string) (log []fileid.Rewrite, err error) {
+// ReadRewrites returns the list in the journal of an epoch, which is the directory dir.
+func ReadRewrites(dir string) (log []fileid.Rewrite, err error) {
 	name := path.Join(dir, rewrites)
 	vfs.AskAgain(unix.AT_FDCWD, name)
 	text, err := os.ReadFile(name)
@@ -41,7 +41,7 @@ func appendRewrites(d vfs.Disk, dir string, more []fileid.Rewrite) error {
 	if len(more) == 0 {
 		return nil
 	}
-	log, err := readRewrites(dir)
+	log, err := ReadRewrites(dir)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func appendRewrites(d vfs.Disk, dir string, more []fileid.Rewrite) error {
 
 // passRewrites adds the list of an epoch, whose journal is about to be removed, to that of the epoch before.
 func passRewrites(d vfs.Disk, place int, from, to job.Epoch) error {
-	log, err := readRewrites(vfs.PathIn(place, store.EpochName(from)))
+	log, err := ReadRewrites(vfs.PathIn(place, store.EpochName(from)))
 	if err != nil {
 		return err
 	}

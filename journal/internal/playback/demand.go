@@ -1,4 +1,4 @@
-package journal
+package playback
 
 import (
 	"context"
@@ -121,8 +121,8 @@ func (l *layer) countDiscarded(f located) (bytes int64) {
 	return bytes
 }
 
-// explainFull turns a full disk that has stopped a playback into a refusal with the demand of the next attempt.
-func (r rollback) explainFull(ctx context.Context, to job.Epoch, cause error) error {
+// ExplainFull turns a full disk that has stopped a playback into a refusal with the demand of the next attempt.
+func (r Rollback) ExplainFull(ctx context.Context, to job.Epoch, cause error) error {
 	var refusal *aside.RoomError
 	if !errors.As(aside.ExplainFull(cause, path.Dir(r.v.Place.Path), 0), &refusal) {
 		return cause
@@ -135,8 +135,8 @@ func (r rollback) explainFull(ctx context.Context, to job.Epoch, cause error) er
 	return refusal
 }
 
-// checkRoom returns the error with which a playback would refuse an epoch for lack of room.
-func (r rollback) checkRoom(ctx context.Context, to job.Epoch) error {
+// CheckRoom returns the error with which a playback would refuse an epoch for lack of room.
+func (r Rollback) CheckRoom(ctx context.Context, to job.Epoch) error {
 	s, err := r.survey(ctx, to)
 	if err != nil {
 		return nil //nolint:nilerr // the playback reports it

@@ -1,4 +1,4 @@
-package journal
+package playback
 
 import (
 	"context"
@@ -12,39 +12,39 @@ import (
 	"github.com/lampause/lampause/journal/internal/store"
 )
 
-// errUnknownEpoch says that there is no journal of the epoch to return to.
-var errUnknownEpoch = errors.New("no journal of that epoch")
+// ErrUnknownEpoch says that there is no journal of the epoch to return to.
+var ErrUnknownEpoch = errors.New("no journal of that epoch")
 
-// rollback examines and restores the files of one volume. Unless a method says otherwise, all processes of the job
+// Rollback examines and restores the files of one volume. Unless a method says otherwise, all processes of the job
 // are frozen, or have ended.
-type rollback struct {
+type Rollback struct {
 	v   *store.Volume
 	all store.Volumes
 	on  job.OnConflict
 }
 
-// newRollback returns the rollback of v, which is one of all. on is the user's choice for files that others have changed.
-func newRollback(v *store.Volume, all store.Volumes, on job.OnConflict) rollback {
-	return rollback{v, all, on}
+// New returns the rollback of v, which is one of all. on is the user's choice for files that others have changed.
+func New(v *store.Volume, all store.Volumes, on job.OnConflict) Rollback {
+	return Rollback{v, all, on}
 }
 
-// run restores the files to an epoch. mark is the result of markPlaying.
+// Run restores the files to an epoch. mark is the result of MarkPlaying.
 //
-// Expected errors: errUnknownEpoch; *aside.RoomError; those of the file system.
-func (r rollback) run(ctx context.Context, mark *os.File, to job.Epoch) ([]job.Note, error) {
+// Expected errors: ErrUnknownEpoch; *aside.RoomError; those of the file system.
+func (r Rollback) Run(ctx context.Context, mark *os.File, to job.Epoch) ([]job.Note, error) {
 	return r.playTo(ctx, mark, to, r.on)
 }
 
 // playTo plays the epochs back one by one, newest first. Until it succeeds, mark records that the
 // playback is unfinished.
-func (r rollback) playTo(ctx context.Context, mark *os.File, to job.Epoch, on job.OnConflict) (notes []job.Note, err error) {
+func (r Rollback) playTo(ctx context.Context, mark *os.File, to job.Epoch, on job.OnConflict) (notes []job.Note, err error) {
 	gate.Dir{FD: r.v.Peers.FD, Remote: r.v.Remote}.Reset()
 	all, err := r.v.Epochs()
 	if err != nil {
 		return nil, err
 	}
 	if !slices.Contains(all, to) { // it was given up while we waited
-		return nil, errors.Join(errUnknownEpoch, r.v.Disk.Truncate(mark, 0))
+		return nil, errors.Join(ErrUnknownEpoch, r.v.Disk.Truncate(mark, 0))
 	}
 	pl, err := r.plan(ctx, to, on)
 	if err != nil {
@@ -54,7 +54,7 @@ func (r rollback) playTo(ctx context.Context, mark *os.File, to job.Epoch, on jo
 	if err := r.markTarget(mark, to); err != nil {
 		return nil, err
 	}
-	if err := dropStop(r.v); err != nil {
+	if err := DropStop(r.v); err != nil {
 		return nil, err
 	}
 	for _, n := range slices.Backward(all) {
@@ -74,7 +74,7 @@ func (r rollback) playTo(ctx context.Context, mark *os.File, to job.Epoch, on jo
 }
 
 // play restores the state of one epoch, starting from the state of the next.
-func (r rollback) play(ctx context.Context, pl *plan, n job.Epoch, keep bool) ([]string, error) {
+func (r Rollback) play(ctx context.Context, pl *plan, n job.Epoch, keep bool) ([]string, error) {
 	e, err := r.v.Open(n)
 	if err != nil {
 		return nil, err

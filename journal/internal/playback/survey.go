@@ -1,4 +1,4 @@
-package journal
+package playback
 
 import (
 	"cmp"
@@ -33,7 +33,7 @@ type survey struct {
 	complete bool                    // so has every file that it created
 	alive    time.Time               // the last heartbeat
 	stop     stopRecord
-	imaged   map[string]bool // see imagedSince
+	imaged   map[string]bool // see ImagedSince
 }
 
 // located is a regular file at a name that the job has touched.
@@ -58,11 +58,11 @@ type layer struct {
 }
 
 // survey reads the journals from an epoch on. The caller closes the result.
-func (r rollback) survey(ctx context.Context, from job.Epoch) (*survey, error) {
+func (r Rollback) survey(ctx context.Context, from job.Epoch) (*survey, error) {
 	s := &survey{v: r.v, present: map[vfs.ID]located{}, dirs: map[vfs.ID]string{}, makers: map[vfs.ID]aside.Writer{}, tracked: !r.v.IsPlaying(), complete: true}
 	s.logs = outside.LogsOf(r.v, r.all, r.on)
 	if len(r.v.Followed) > 0 {
-		s.imaged = imagedSince(r.all, r.on, from)
+		s.imaged = ImagedSince(r.all, r.on, from)
 	}
 	beat, err := vfs.StatFresh(r.v.Place.FD, store.Counter)
 	s.alive, s.tracked = time.Unix(beat.Mtime.Sec, 0), s.tracked && err == nil

@@ -1,4 +1,4 @@
-package journal
+package playback
 
 import (
 	"cmp"
@@ -37,8 +37,8 @@ func (c conflict) facts() planner.File {
 	return f
 }
 
-// conflicts lists the files that keep the job from being restarted at an epoch. It changes no file.
-func (r rollback) conflicts(ctx context.Context, to job.Epoch) (all []job.Conflict, err error) {
+// Conflicts lists the files that keep the job from being restarted at an epoch. It changes no file.
+func (r Rollback) Conflicts(ctx context.Context, to job.Epoch) (all []job.Conflict, err error) {
 	s, err := r.survey(ctx, to)
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package journal
+package playback
 
 import (
 	"context"
@@ -23,8 +23,8 @@ import (
 
 // Beside the epochs.
 const (
-	stopDir  = "stop"            // how the job left its files: stopList, and copies of small ones under their IDs
-	stopList = stopDir + "/list" // a stopRecord
+	StopDir  = "stop"            // how the job left its files: stopList, and copies of small ones under their IDs
+	stopList = StopDir + "/list" // a stopRecord
 )
 
 // A stop happens close to a time limit, hence these bounds.
@@ -43,7 +43,7 @@ func (s *survey) hasWrittenLog() bool {
 // A job that crashes records no stop. Instead its nodes touch the counter while they live, and a file that was
 // written long after that was not written by them. Both times are the file system's.
 const (
-	heartbeatEvery = 10 * time.Second
+	HeartbeatEvery = 10 * time.Second
 	heartbeatLost  = 2 * time.Minute
 )
 
@@ -55,7 +55,7 @@ func (s *survey) outlived(f located) bool {
 // editedAfterMove reports whether a new file that the job has moved out of its directories was written after the
 // job had ended. Nothing else shows who wrote to it there.
 func (s *survey) editedAfterMove(f located) bool {
-	return !s.v.Covers(f.path) && !s.history(f.ID).old && time.Unix(f.Stat.Mtime.Sec, 0).Sub(s.alive) > heartbeatEvery+time.Second
+	return !s.v.Covers(f.path) && !s.history(f.ID).old && time.Unix(f.Stat.Mtime.Sec, 0).Sub(s.alive) > HeartbeatEvery+time.Second
 }
 
 // stopRecord is how a job left its files.
@@ -72,16 +72,16 @@ type stoppedFile struct {
 	Copied  bool      `json:"copied,omitempty"`
 }
 
-// recordStop records how the stopped job has left its files, unless there is such a record.
-func (r rollback) recordStop(ctx context.Context) error {
-	if f, err := r.v.LookFresh(r.v.Place.FD, stopDir); err != nil || f.ID != vfs.Nothing || r.v.IsPlaying() {
+// RecordStop records how the stopped job has left its files, unless there is such a record.
+func (r Rollback) RecordStop(ctx context.Context) error {
+	if f, err := r.v.LookFresh(r.v.Place.FD, StopDir); err != nil || f.ID != vfs.Nothing || r.v.IsPlaying() {
 		return err
 	}
 	paths, err := r.pathsOfJob(ctx)
 	if err != nil || len(paths) == 0 {
 		return err
 	}
-	if err := unix.Mkdirat(r.v.Place.FD, stopDir, 0o700); errors.Is(err, unix.EEXIST) {
+	if err := unix.Mkdirat(r.v.Place.FD, StopDir, 0o700); errors.Is(err, unix.EEXIST) {
 		return nil // another node was quicker
 	} else if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (r rollback) recordStop(ctx context.Context) error {
 }
 
 // pathsOfJob lists the files of the job, recent ones first.
-func (r rollback) pathsOfJob(ctx context.Context) (paths []string, err error) {
+func (r Rollback) pathsOfJob(ctx context.Context) (paths []string, err error) {
 	s, err := r.survey(ctx, 0)
 	if err != nil {
 		return nil, err
@@ -150,15 +150,15 @@ func (was *stoppedFile) examine(v *store.Volume, budget *int64) {
 		return
 	}
 	*budget -= size
-	if to, err := v.Disk.Create(v.Place.FD, store.Record(stopDir, was.ID), 0); err == nil {
+	if to, err := v.Disk.Create(v.Place.FD, store.Record(StopDir, was.ID), 0); err == nil {
 		was.Copied = errors.Join(vfs.CopySparse(to, from, size), to.Truncate(size), to.Close()) == nil
 	}
 }
 
-// dropStop discards the record of a stop: the job runs again.
-func dropStop(v *store.Volume) error {
+// DropStop discards the record of a stop: the job runs again.
+func DropStop(v *store.Volume) error {
 	_ = unix.UtimesNanoAt(v.Place.FD, store.Counter, nil, 0) // its first heartbeat
-	for _, name := range []string{stopDir, outside.StopLog} {
+	for _, name := range []string{StopDir, outside.StopLog} {
 		f, err := v.LookFresh(v.Place.FD, name)
 		if err == nil && f.ID != vfs.Nothing {
 			err = v.Discard(v.Place.FD, name)
@@ -171,7 +171,7 @@ func dropStop(v *store.Volume) error {
 }
 
 // readStop returns the record of the last stop, which is empty if the job has run since.
-func (r rollback) readStop() (rec stopRecord, err error) {
+func (r Rollback) readStop() (rec stopRecord, err error) {
 	text, err := os.ReadFile(vfs.PathIn(r.v.Place.FD, stopList))
 	if vfs.Vanished(err) || r.v.IsPlaying() {
 		return rec, nil
@@ -188,7 +188,7 @@ func (r rollback) readStop() (rec stopRecord, err error) {
 
 // copy returns the contents at the stop, and whether they were kept.
 func (was stoppedFile) copy(v *store.Volume) ([]byte, bool) {
-	text, err := os.ReadFile(vfs.PathIn(v.Place.FD, store.Record(stopDir, was.ID)))
+	text, err := os.ReadFile(vfs.PathIn(v.Place.FD, store.Record(StopDir, was.ID)))
 	return text, was.Copied && err == nil && int64(len(text)) == was.Stamp.Size
 }
 
