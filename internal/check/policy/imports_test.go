@@ -205,7 +205,20 @@ func forbidden(from, to string) string {
 	if under(to, "internal/stream") && underAny(from, []string{"lamd/lead", "lamd/relay", "lamd/nodeapi", "lamd/api"}) {
 		return "marks of connections are opaque to the leader; lamd gives it the function that pairs them"
 	}
+	if under(from, "journal/internal") && under(to, "journal") && from != to && journalLevel(to) >= journalLevel(from) {
+		return "a part of the journal imports only those of a lower journalLevel, and never the root"
+	}
 	return outOfLayer(from, to)
+}
+
+// journalLevel orders the packages at and below journal.
+func journalLevel(pkg string) int {
+	const parts = "journal/internal"
+	upper := []string{parts + "/vfs", parts + "/store", parts + "/outside", parts + "/playback"}
+	if !underAny(pkg, []string{parts, "journal/quota"}) {
+		return len(upper)
+	}
+	return slices.Index(upper, pkg) // the other parts are leaves
 }
 
 // outOfLayer is forbidden for the table of layers.
@@ -257,6 +270,10 @@ func TestForbidden(t *testing.T) {
 		{"pause", "migrate", true},
 		{"membership/tree", "scheduler", true},
 		{"membership", "membership/memnet", false},
+		{"journal/internal/playback", "journal", true},
+		{"journal/internal/playback", "journal/internal/outside", false},
+		{"journal/internal/outside", "journal/internal/playback", true},
+		{"journal/internal/store", "journal/internal/outside", true},
 		{"job", "image", true},
 		{"internal/view/stat", "internal/sigtrace", true},
 		{"journal/witness", "internal/sigtrace", true},
