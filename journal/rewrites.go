@@ -38,3 +38,22 @@ func ListRewrites(c Config, e job.Epoch) (map[uint64][]fileid.Change, error) {
 	}
 	return byDevice, nil
 }
+
+// KeepCtimes adds files to ListRewrites whose ctimes lampause has changed while the job was stopped. before has their
+// earlier ctimes in nanoseconds, by path.
+//
+// Expected errors: those of the file system.
+func KeepCtimes(c Config, before map[string]int64) error {
+	if len(before) == 0 || len(c.Dirs) == 0 {
+		return nil
+	}
+	c.Follow = true
+	j, err := Find(c)
+	if err != nil {
+		return nil //nolint:nilerr // the rollback reports a journal that cannot be opened
+	}
+	for _, v := range j.volumes {
+		err = errors.Join(err, playback.RecordCtimes(v.store, before))
+	}
+	return errors.Join(err, j.Close())
+}

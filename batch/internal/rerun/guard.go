@@ -76,7 +76,7 @@ func (g *Guard) withHistory(ctx context.Context, change func(*replay.History, co
 			return len(others()) > 0 && (job.Within(path, others()) || !job.Within(path, []string{call.Dir}))
 		}
 		if h, err = replay.Open(call); err == nil {
-			err = errors.Join(change(h, ctx), h.Save())
+			err = errors.Join(change(h, ctx), h.Save(), journal.KeepCtimes(g.Step.Record.Files, h.Unpinned))
 		}
 		if err != nil {
 			return fmt.Errorf("keep results safe from lines that the script repeats: %w", err)

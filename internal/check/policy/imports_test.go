@@ -135,7 +135,7 @@ func layers() []struct {
 		{"lamd", slices.Concat(siblings(), []string{
 			"internal/scratchdir", "internal/state/scratch", "internal/state/bulk", "internal/state/helper", "internal/unmapped", "internal/aside",
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cpus", "internal/doctor", "internal/engine",
-			"internal/hostfile", "internal/kernel", "internal/host/companion", "internal/host/limits", "internal/host/logfile",
+			"internal/fileid", "internal/hostfile", "internal/kernel", "internal/host/companion", "internal/host/limits", "internal/host/logfile",
 			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",
 			"internal/netcall", "internal/rankenv", "internal/remote", "internal/startfiles", "internal/host/statefile", "internal/stream", "internal/treeload", "internal/trust", "internal/usertext",
 		}), "the daemon; knows no client"},

@@ -69,6 +69,30 @@ func passRewrites(d vfs.Disk, place int, from, to job.Epoch) error {
 	return appendRewrites(d, vfs.PathIn(place, store.EpochName(to)), log)
 }
 
+// RecordCtimes is journal.KeepCtimes for one volume. A playback passes the list of the newest epoch on to its target.
+func RecordCtimes(v *store.Volume, before map[string]int64) error {
+	epochs, err := v.Epochs()
+	place, failed := v.Place.Stat("", 0)
+	if err = errors.Join(err, failed); err != nil || len(epochs) == 0 {
+		return err
+	}
+	var log []fileid.Rewrite
+	for _, name := range slices.Sorted(maps.Keys(before)) {
+		f, err := v.At(unix.AT_FDCWD).Stat(name, unix.AT_STATX_FORCE_SYNC)
+		if err != nil || f.Stat.Dev_major != place.Stat.Dev_major || f.Stat.Dev_minor != place.Stat.Dev_minor {
+			continue
+		}
+		r := fileid.Rewrite{Change: fileid.Change{Was: statusOf(&f), Now: statusOf(&f)}, WasHandle: string(f.ID), NowHandle: string(f.ID)}
+		r.Was.Ctime = before[name]
+		log = append(log, r)
+	}
+	return appendRewrites(v.Disk, vfs.PathIn(v.Place.FD, store.EpochName(slices.Max(epochs))), log)
+}
+
+func statusOf(f *vfs.File) fileid.Status {
+	return fileid.Status{ID: fileid.ID{Ino: f.Stat.Ino}, Ctime: f.Ctime(), Mtime: f.Stamp().Mtime}
+}
+
 // recordRewrites compares the restored files with their records. It comes last, as each name that a file gets changes
 // its ctime.
 func (p *player) recordRewrites() error {
@@ -91,7 +115,7 @@ func (p *player) recordRewrites() error {
 		}
 		r := fileid.Rewrite{WasHandle: string(first), NowHandle: string(id)}
 		r.Was = fileid.Status{ID: fileid.ID{Ino: a.Ino}, Ctime: a.Ctime, Mtime: a.Mtime.Nano()}
-		r.Now = fileid.Status{ID: fileid.ID{Ino: f.Stat.Ino}, Ctime: f.Ctime(), Mtime: f.Stamp().Mtime}
+		r.Now = statusOf(&f)
 		if r.Was.Mtime != r.Now.Mtime { // it is not as at the epoch
 			r.Was.Ctime = 0
 		}

@@ -79,6 +79,7 @@ type file struct {
 	Step     string `json:"step,omitempty"`     // the last one whose program wrote it
 	Output   bool   `json:"output,omitempty"`   // the script has had it open during a step
 	Pin      []byte `json:"pin,omitempty"`      // a hard link to the latest version, between runs
+	Ctime    int64  `json:"ctime_ns,omitempty"` // with Pin: the status change time before it
 	Locked   bool   `json:"locked,omitempty"`   // write permission is withdrawn, between runs
 	Rewound  bool   `json:"rewound,omitempty"`  // an older version is in its place
 	Withheld bool   `json:"withheld,omitempty"` // see History.Withhold
@@ -149,6 +150,8 @@ type record struct {
 type History struct {
 	// Notes are for the user.
 	Notes []string
+	// Unpinned has the files that only their pins have changed, with their status change times before that.
+	Unpinned map[string]int64
 
 	call      Call
 	rec       record
@@ -166,7 +169,7 @@ type History struct {
 //
 // Expected errors: statefile.ErrNewer; those of the file system.
 func Open(c Call) (*History, error) {
-	h := &History{call: c, files: map[string]*file{}, dirs: slices.Clone(c.Dirs), outputs: c.Script.Outputs()}
+	h := &History{Unpinned: map[string]int64{}, call: c, files: map[string]*file{}, dirs: slices.Clone(c.Dirs), outputs: c.Script.Outputs()}
 	if err := format.Load(filepath.Join(c.Store, historyName), &h.rec); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}

@@ -287,8 +287,14 @@ func (h *History) caughtUp() (err error) {
 func (h *History) release() {
 	for _, f := range h.files {
 		if f.Step == h.call.Step || !h.rec.Again && !h.is(f.Step, stored) && !f.Rewound {
-			if f.release(); f.latest().Size > maxCopy {
-				f.latest().Sum = ""
+			ctime, v := f.Ctime, f.latest()
+			if f.release(); v.Size > maxCopy {
+				v.Sum = ""
+			}
+			if ctime != 0 {
+				if now, _ := examine(string(f.Path)); now.same(v.state) && now.Mode == v.Mode {
+					h.Unpinned[string(f.Path)] = ctime
+				}
 			}
 			f.Doubt = ""
 		}

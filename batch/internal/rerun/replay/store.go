@@ -146,18 +146,23 @@ func (h *History) pruneCopies() error {
 // pin gives each result a second name. That protects it from rm and mv at any size, and preserves the inode by
 // which checkpoints and journals know it. Tools such as gzip refuse such files, so pins exist only between runs.
 func (h *History) pin() {
+	ctimes := map[uint64]int64{} // by inode, which may have several names
 	for path, f := range h.files {
 		v := f.latest()
 		if f.Pin != nil || !v.regular() || h.is(f.Step, running) || !f.writtenBy(byProgram) && (!f.writtenBy(byScript) || h.shared(f)) {
 			continue
 		}
-		if now, err := examine(path); err != nil || !now.same(v.state) {
+		now, err := examine(path)
+		if err != nil || !now.same(v.state) {
 			continue
+		}
+		if _, linked := ctimes[now.Inode]; !linked {
+			ctimes[now.Inode] = now.changed
 		}
 		for _, dir := range h.pinDirs(path) {
 			pin := filepath.Join(dir, rand.Text())
 			if _ = os.Mkdir(dir, 0o700); os.Link(path, pin) == nil {
-				f.Pin = []byte(pin)
+				f.Pin, f.Ctime, v.Mode = []byte(pin), ctimes[now.Inode], now.Mode
 				break
 			}
 			_ = os.Remove(dir) // if it is empty
@@ -223,7 +228,7 @@ func (f *file) release() {
 		}
 		_, _ = os.Remove(pin), os.Remove(filepath.Dir(pin))
 	}
-	f.Pin, f.Locked = nil, false
+	f.Pin, f.Ctime, f.Locked = nil, 0, false
 }
 
 // pinned returns the state of the pinned file, if that is the inode of v.
