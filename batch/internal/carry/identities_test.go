@@ -18,10 +18,13 @@ func TestProgramsRecogniseTheirFiles(t *testing.T) {
 	const archive = `ln -sf /usr link; seq 40000 >long; tar -cf links.tar link long`
 	const unpack = `{ head -c 50K; gate 1; cat; } <$BIN/links.tar | tar -x; gate 2; readlink link`
 	for name, c := range map[string]struct{ prepare, options, script string }{
-		"Fortran":            {"gfortran -o units units.f90", "", "units"},
-		"no journal":         {"gfortran -o units units.f90", "--files truncate", "units"},
-		"static SQLite":      {"cc -o ledger ledger.c -l:libsqlite3.a -lm", "", "ledger"},
-		"HDF5":               {"/usr/bin/python3 -c 'import h5py'", "", "/usr/bin/python3 $BIN/frames.py"},
+		"Fortran":         {"gfortran -o units units.f90", "", "units"},
+		"no journal":      {"gfortran -o units units.f90", "--files truncate", "units"},
+		"static SQLite":   {"cc -o ledger ledger.c -l:libsqlite3.a -lm", "", "ledger"},
+		"HDF5":            {"/usr/bin/python3 -c 'import h5py'", "", "/usr/bin/python3 $BIN/frames.py"},
+		"unusual lookups": {"", "", "/usr/bin/python3 $BIN/lookups.py"},
+		"container": {"bwrap --version", "", `mkdir $TMPDIR/in; bwrap --unshare-user --uid 7 --dev-bind / / --bind $TMPDIR/in /mnt \
+			sh -ec ": >/mnt/f; stat -c %d:%i:%u:%z /mnt/f >/mnt/was; gate 1; gate 2; stat -c %d:%i:%u:%z /mnt/f | cmp /mnt/was; stat -c %u /mnt/f"`},
 		"untar into scratch": {archive, "", "cd $TMPDIR; " + unpack},
 		"untar rolled back":  {archive, "", unpack},
 		"renamed tar": {"cp $(command -v tar) packer", "", `cd $TMPDIR; mkdir in; seq 200000 >in/f; touch -d 1999-01-01 in/f in
