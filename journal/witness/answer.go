@@ -57,6 +57,10 @@ func (r *request) answer() {
 func record(c *caller, in call.Intent) {
 	res := c.prepare(in)
 	if res.Watched || c.w.eager && res.MayGrow && !res.Answered && c.Watches(leastWatched) {
+		if c.left {
+			res.Finish()
+			return
+		}
 		if openWatched(c, in.Flags, res) {
 			return
 		}

@@ -19,6 +19,7 @@ type caller struct {
 	*request
 	found     call.Name // the first name, as far as it is resolved
 	unwatched bool      // the file is to be copied, however large
+	left      bool      // Commit has found that the thread has left the call
 }
 
 // leastWatched is the size from which a file of the epoch has its writes stopped instead of being copied, in bytes.
@@ -26,11 +27,16 @@ type caller struct {
 const leastWatched = 16 << 20
 
 func (c *caller) Watches(bytes int64) bool {
-	return bytes >= leastWatched && !c.unwatched && c.found.Path != "" && c.Trusts() && !c.Thread.Crowded() && c.Thread.FreeWatched() != none && c.Commit()
+	return bytes >= leastWatched && !c.unwatched && c.found.Path != "" && c.Trusts() && !c.Thread.Crowded() && c.Thread.FreeWatched() != none &&
+		(c.Commit() || c.left) // a file is not copied for a call that will be repeated
 }
 
 func (c *caller) Commit() bool {
-	return (c.op != call.Open || c.Thread.HasRoom()) && c.Call.Commit() && c.GetsAnswer()
+	if c.op == call.Open && !c.Thread.HasRoom() {
+		return false
+	}
+	c.left = !c.Call.Commit()
+	return !c.left && c.GetsAnswer()
 }
 
 func (c *caller) Trusts() bool { return !c.mayFail && c.Thread.HasOurRights() }
