@@ -12,6 +12,8 @@ import (
 // backend is how calls reach the workers. As a Handler it takes the calls that its tracer has to know of.
 type backend interface {
 	Handler
+	// omits reports whether filters do without a rule.
+	omits(r Rule) bool
 	// start starts the tracer, and has the rules hold for the starter's processes.
 	start(rules []Rule) error
 	// prepareProcess is Layer.Interception.

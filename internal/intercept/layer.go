@@ -24,6 +24,8 @@ type Handler interface {
 type Config struct {
 	// Handlers are asked in this order. A call that none takes continues.
 	Handlers []Handler
+	// Editor gets the programs of Exec.ContinueToEditor, and maybe any others that the processes execute.
+	Editor Editor
 	// Watch returns the rules for a run of descriptor numbers that Plan adds.
 	Watch func(first, last int) []Rule
 	// Installed is called once the filter is in place, before any handler is.
@@ -83,7 +85,7 @@ func (l *Layer) Start(cfg Config) (err error) {
 		b = &ptraceBackend{layer: l}
 	}
 	l.cfg.Handlers = append([]Handler{b}, cfg.Handlers...)
-	rules := rulesOf(l.cfg.Handlers)
+	rules := rulesOf(b, l.cfg.Handlers)
 	l.refilter.now.Store(&filters{base: rules, rules: rules})
 	if err := b.start(rules); err != nil {
 		return err

@@ -29,7 +29,7 @@ type notifyBackend struct {
 
 func (s *notifyBackend) start(rules []Rule) (err error) {
 	announced := func(nr uint64, args [6]uint64) bool { return announces(s.layer.refilter.now.Load().rules, nr, args) }
-	if s.layer.tracer, err = sigtrace.Start(announced); err != nil {
+	if s.layer.tracer, err = sigtrace.Start(announced, s.layer.cfg.Editor); err != nil {
 		return err
 	}
 	first, err := listen(rules)
@@ -38,6 +38,8 @@ func (s *notifyBackend) start(rules []Rule) (err error) {
 	}
 	return err
 }
+
+func (*notifyBackend) omits(Rule) bool { return false }
 
 func (*notifyBackend) prepareProcess() ([]unix.SockFilter, func(int) error) { return nil, nil }
 
@@ -179,7 +181,7 @@ func (s *notifyBackend) take(next *filters, theirs map[int]int) error {
 func (*notifyBackend) Rules() []Rule {
 	// A query has a null pointer. The test takes one of 2^29 addresses for null, too.
 	sets := []Test{IsNot(1, 0)}
-	for _, sig := range sigtrace.Uninteresting() {
+	for _, sig := range sigtrace.Synchronous() {
 		sets = append(sets, IsNot(0, uint32(sig)))
 	}
 	rules := []Rule{On(unix.SYS_RT_SIGACTION, sets...)}

@@ -31,7 +31,7 @@ func (t *ptraceBackend) start([]Rule) error {
 		if theirs, err := os.Readlink(procfs.Path(pid, "ns/user")); theirs != ours && !errors.Is(err, fs.ErrNotExist) {
 			t.layer.mixed.Store(true)
 		}
-	})
+	}, t.layer.cfg.Editor)
 	if err != nil {
 		return err
 	}
@@ -63,6 +63,10 @@ func (t *ptraceBackend) actionFor(n numbers) (uint32, bool) {
 	}
 	return unix.SECCOMP_RET_TRACE | uint32(i), i <= unix.SECCOMP_RET_DATA //nolint:gosec // checked
 }
+
+// omits leaves out the exec calls: every new program reaches the Editor anyway, and the first one is executed before the
+// tracer has attached.
+func (*ptraceBackend) omits(r Rule) bool { return r.nr == unix.SYS_EXECVE || r.nr == unix.SYS_EXECVEAT }
 
 func (t *ptraceBackend) prepareProcess() ([]unix.SockFilter, func(int) error) {
 	return filter(t.layer.refilter.now.Load().base, unix.SECCOMP_RET_TRACE), t.Attach

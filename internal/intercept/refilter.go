@@ -15,7 +15,7 @@ type Descriptor struct{ PID, FD int }
 
 // Outdated reports whether a handler has rules that the filters lack. Plan adds them.
 func (l *Layer) Outdated() bool {
-	return l.Active() && len(rulesOf(l.cfg.Handlers)) > len(l.refilter.now.Load().base)
+	return l.Active() && len(rulesOf(l.backend, l.cfg.Handlers)) > len(l.refilter.now.Load().base)
 }
 
 // Plan returns the next filter of every process, by pid. The filters have the handlers' present rules, and watch the
@@ -28,7 +28,7 @@ func (l *Layer) Plan(wanted []Descriptor) map[int][]byte {
 	if len(wanted) == 0 && !outdated || slices.ContainsFunc(wanted, func(d Descriptor) bool { return d.FD <= 2 }) {
 		return nil
 	}
-	now, set := *l.refilter.now.Load(), ruleSet{rulesOf(l.cfg.Handlers), l.cfg.Watch}
+	now, set := *l.refilter.now.Load(), ruleSet{rulesOf(l.backend, l.cfg.Handlers), l.cfg.Watch}
 	if outdated { // this is rare, and must not fail for the budget, beyond which the kernel has room
 		now.added -= len(filter(now.union.fillGaps().rules(set), 0))
 	}

@@ -83,8 +83,8 @@ func announces(all []Rule, nr uint64, args [6]uint64) bool {
 	return slices.ContainsFunc(all, func(r Rule) bool { return uint64(r.nr) == nr && r.Holds(args) })
 }
 
-// rulesOf returns the rules of some handlers, the frequent ones first.
-func rulesOf(handlers []Handler) []Rule {
+// rulesOf returns the rules of some handlers for a backend, the frequent ones first.
+func rulesOf(b backend, handlers []Handler) []Rule {
 	var frequent, rare []Rule
 	for _, h := range handlers {
 		for _, r := range h.Rules() {
@@ -95,5 +95,5 @@ func rulesOf(handlers []Handler) []Rule {
 			}
 		}
 	}
-	return append(frequent, rare...)
+	return slices.DeleteFunc(append(frequent, rare...), b.omits)
 }

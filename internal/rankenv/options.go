@@ -30,7 +30,7 @@ func OverruleOptions(env []string, exe string, argv []string) []string {
 func (v vars) overruleOption(o mpilib.Option) []string {
 	key, value, ok := o.Variable()
 	// Whoever names a component for windows may need it: ours have none under MPI_THREAD_MULTIPLE.
-	if !ok || matches(key, "OMPI_MCA_osc", "OMPI_MCA_mca_base_component_path") {
+	if !ok || matches(key, oscVariable, "OMPI_MCA_mca_base_component_path") {
 		return o.Words
 	}
 	with := maps.Clone(v)
@@ -40,4 +40,26 @@ func (v vars) overruleOption(o mpilib.Option) []string {
 		return o.WithValue(value)
 	}
 	return nil
+}
+
+const (
+	oscVariable = "OMPI_MCA_osc"
+	// namedOscVariable records the value that a launcher's option has for oscVariable. Open MPI passes variables with
+	// this prefix to the ranks on all nodes.
+	namedOscVariable = "OMPI_MCA_lampause_osc"
+)
+
+// keepNamedWindows lets the component for windows that a launcher's option names reach the ranks, which get it as a variable.
+func (v vars) keepNamedWindows(given vars, exe string, argv []string) {
+	if named := given[namedOscVariable]; named != "" && given[oscVariable] == named {
+		v[oscVariable] = named
+	}
+	if !mpilib.IsLauncher(exe) || len(argv) == 0 {
+		return
+	}
+	for _, o := range mpilib.Options(argv[1:]) {
+		if key, value, ok := o.Variable(); ok && key == oscVariable {
+			v[namedOscVariable] = value
+		}
+	}
 }

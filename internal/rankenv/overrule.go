@@ -45,6 +45,7 @@ func Overrule(env []string, exe string, argv []string) []string {
 		v.reachPods(agent)
 	}
 	v.selectAgain(t)
+	v.keepNamedWindows(given, exe, argv)
 	if given["LD_PRELOAD"] == "" && v["LD_PRELOAD"] != "" { // removed on purpose, as for a container
 		delete(v, "LD_PRELOAD")
 	}
@@ -67,11 +68,6 @@ func launcherIn(exe string, argv []string) string {
 
 // Launches reports whether a command line has a launcher. Without one, what is overruled depends only on the environment.
 func Launches(exe string, argv []string) bool { return launcherIn(exe, argv) != "" }
-
-// WrapsLauncher reports whether a command line is to start a launcher, as those of env and time can.
-func WrapsLauncher(exe string, argv []string) bool {
-	return !mpilib.IsLauncher(exe) && slices.ContainsFunc(argv, mpilib.IsLauncher)
-}
 
 func (v vars) recordChanges(given vars) {
 	changes, _ := url.ParseQuery(given[overruledVariable]) // what can be read still counts

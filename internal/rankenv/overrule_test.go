@@ -105,3 +105,13 @@ func TestOverruleOptions(t *testing.T) {
 		}
 	}
 }
+
+// A rank keeps the component for windows that its launcher's option names, and no other that opens a device.
+func TestNamedWindowsReachRanks(t *testing.T) {
+	env := Overrule(Make(nil, Target{Pod: true}), "/bin/orterun", strings.Fields("mpirun --mca osc ucx app"))
+	for value, overruled := range map[string]bool{"ucx": false, "portals4": true} {
+		if got := Overrule(append(slices.Clone(env), "OMPI_MCA_osc="+value), "/app", nil); (got != nil) != overruled {
+			t.Errorf("osc %s: got %q", value, got)
+		}
+	}
+}

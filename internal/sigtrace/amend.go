@@ -12,7 +12,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// freezeTime is how long Amend waits for another tracer to interrupt the caller, as a checkpoint does at once.
+// freezeTime is how long claimCaller waits for another tracer to interrupt the caller, as a checkpoint does at once.
 const freezeTime = time.Second
 
 // Answerer ends announced calls, as kernel.Announcer does.
@@ -29,25 +29,51 @@ func (t *Tracer) Amend(calls Answerer, c *kernel.Announced, arg int, value uint6
 		t.calls.release(c.ID, func(regs *kernel.Regs) { arch.SetArg(regs, arg, value) })
 		return true
 	}
-	tid := int(c.TID)
-	// Only a thread that is being interrupted may get this answer.
-	interrupted := func() {
-		for again := true; again; {
-			again = errors.Is(calls.Answer(c.ID, 0, proc.Interrupted), unix.EINTR)
-		}
-	}
-	for end := time.Now().Add(freezeTime); calls.Waits(c.ID); time.Sleep(time.Millisecond) {
-		h, err := t.hold(tid, uint64(c.NR), c.Args, interrupted)
+	return claimCaller(calls, c, func() error {
+		h, err := t.hold(int(c.TID), uint64(c.NR), c.Args, func() { answerInterrupted(calls, c) })
 		if err == nil {
 			h.resumeWith(func(regs *kernel.Regs) { arch.SetArg(regs, arg, value) })
-			break
 		}
-		switch st, gone := procfs.ReadStatus(tid); {
+		return err
+	}) || !calls.Waits(c.ID)
+}
+
+// TraceExec attaches to a process that waits in an announced execve(2), until it has executed a program. If a checkpoint
+// comes first, the call is repeated. A debugger keeps its process. TraceExec reports whether the call still has to be answered.
+func (t *Tracer) TraceExec(calls Answerer, c *kernel.Announced) bool {
+	tid := int(c.TID)
+	return claimCaller(calls, c, func() error {
+		if st, err := procfs.ReadStatus(tid); err == nil && st.TracerPid == 0 {
+			t.Trace(tid)
+		}
+		if !kernel.Traces(tid) {
+			return unix.EBUSY
+		}
+		return nil
+	}) || calls.Waits(c.ID)
+}
+
+// claimCaller repeats attach until it succeeds, and reports whether it has. It gives up for a debugger, and when the caller
+// has left its call. It makes the caller leave if a signal or a checkpoint is waiting for that.
+func claimCaller(calls Answerer, c *kernel.Announced, attach func() error) bool {
+	for end := time.Now().Add(freezeTime); calls.Waits(c.ID); time.Sleep(time.Millisecond) {
+		err := attach()
+		if err == nil {
+			return true
+		}
+		switch st, gone := procfs.ReadStatus(int(c.TID)); {
 		case gone == nil && st.State == 'D': // kernel.WaitKillable begins only once a signal or a tracer has woken it
-			interrupted()
+			answerInterrupted(calls, c)
 		case gone != nil, time.Now().After(end), !errors.Is(err, unix.EINTR) && st.TracerPid != 0:
-			return !calls.Waits(c.ID)
+			return false
 		}
 	}
-	return true
+	return false
+}
+
+// answerInterrupted is only for a thread that is being interrupted.
+func answerInterrupted(calls Answerer, c *kernel.Announced) {
+	for again := true; again; {
+		again = errors.Is(calls.Answer(c.ID, 0, proc.Interrupted), unix.EINTR)
+	}
 }

@@ -57,7 +57,7 @@ type otherCall struct {
 // borrower injects are not among them, so returns is called for each process that comes back from a loan, before it runs.
 //
 // Precondition: as for Start.
-func Intercept(returns func(pid int)) (*Tracer, *Calls, error) {
+func Intercept(returns func(pid int), editor Editor) (*Tracer, *Calls, error) {
 	c := &Calls{returns: returns, waiting: map[uint64]*stoppedCall{}, byThread: map[int]*stoppedCall{}}
 	if err := unix.Pipe2(c.queue[:], unix.O_CLOEXEC); err != nil {
 		return nil, nil, fmt.Errorf("tracer: pipe: %w", err)
@@ -65,7 +65,7 @@ func Intercept(returns func(pid int)) (*Tracer, *Calls, error) {
 	if err := unix.SetNonblock(c.queue[1], true); err != nil {
 		return nil, nil, fmt.Errorf("tracer: pipe: %w", err)
 	}
-	t, err := start(func(uint64, [6]uint64) bool { return false }, c)
+	t, err := start(func(uint64, [6]uint64) bool { return false }, editor, c)
 	return t, c, err
 }
 

@@ -15,8 +15,8 @@
 //
 // On kernels without a listener, the tracer is attached to all processes, and takes its place: see [Calls].
 //
-// These processes include shells and Python. So the stop at execve also serves to correct the
-// environment of the programs that a script starts after loading modules: see rankenv.Overrule.
+// At the stop after execve, an [Editor] may change the new program's arguments and environment.
+// [Tracer.TraceExec] gives any process that stop.
 //
 // Tracing has side effects, which are undone here:
 //   - Ignored signals wake a traced thread. Its call continues as after a checkpoint.

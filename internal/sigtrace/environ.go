@@ -9,18 +9,27 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/rankenv"
 )
 
+// Program is what a process executes.
+type Program struct {
+	Exe       string // its path, without symbolic links
+	Argv, Env []string
+}
+
+// Editor changes the arguments and the environment of new programs. It must be safe for concurrent use.
+type Editor interface {
+	// Keeps reports whether Edit is known to change nothing. It must not block.
+	Keeps(p Program) bool
+	// Edit returns the new lists; nil for one that stays.
+	Edit(p Program) (argv, env []string)
+}
+
 // execStop lets go of a process that has a new program, and so no handlers any more. Before that program's first
-// instruction, it overrules the MPI settings that a script has made: no other place sees every launcher,
-// whatever its name and path. A launcher's wrapper may make further settings, and stays traced.
+// instruction, it applies the Editor.
 func (t *Tracer) execStop(tid int) {
-	exe, argv, env := executableOf(tid), readStrings(tid, "cmdline"), readStrings(tid, "environ")
-	// Shells name each command in the variable _.
-	key := strings.Join(slices.DeleteFunc(slices.Clone(env), func(v string) bool { return strings.HasPrefix(v, "_=") }), "\x00")
-	plain := !rankenv.Launches(exe, argv)
-	if plain && t.settled[key] {
+	p := Program{executableOf(tid), readStrings(tid, "cmdline"), readStrings(tid, "environ")}
+	if t.editor.Keeps(p) {
 		t.leave(tid)
 		return
 	}
@@ -29,15 +38,9 @@ func (t *Tracer) execStop(tid int) {
 		return
 	}
 	go func() { // it may wait for a file server
-		newArgv, newEnv := rankenv.OverruleOptions(env, exe, argv), rankenv.Overrule(env, exe, argv)
-		sp, stack := t.overruledStack(tid, &regs, argv, newArgv, env, newEnv)
+		argv, env := t.editor.Edit(p)
+		sp, stack := t.overruledStack(tid, &regs, p.Argv, argv, p.Env, env)
 		t.post(func() {
-			if len(t.settled) >= mostSettled {
-				clear(t.settled)
-			}
-			if plain && newEnv == nil {
-				t.settled[key] = true
-			}
 			if now, err := t.sys.GetRegs(tid); err != nil || now != regs {
 				return // killed meanwhile
 			}
@@ -45,16 +48,10 @@ func (t *Tracer) execStop(tid int) {
 				arch.SetSP(&regs, sp)
 				_ = t.sys.SetRegs(tid, &regs)
 			}
-			if rankenv.WrapsLauncher(exe, argv) {
-				t.resume(tid, 0)
-			} else {
-				t.leave(tid)
-			}
+			t.leave(tid)
 		})
 	}()
 }
-
-const mostSettled = 16
 
 // leave detaches from a process in its exec stop, unless its calls need the tracer.
 func (t *Tracer) leave(tid int) {

@@ -10,35 +10,17 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
-// synchronous lists the signals that a thread causes itself, so that they do not arrive while it
+// Synchronous lists the signals that a thread causes itself, so that they do not arrive while it
 // waits. Nearly every MPI has handlers for them.
-func synchronous() []unix.Signal {
+func Synchronous() []unix.Signal {
 	return []unix.Signal{unix.SIGILL, unix.SIGTRAP, unix.SIGABRT, unix.SIGBUS, unix.SIGFPE, unix.SIGSEGV, unix.SIGSYS}
-}
-
-// Uninteresting lists the signals about which Interrupts need not be asked.
-func Uninteresting() []unix.Signal {
-	return slices.DeleteFunc(synchronous(), func(sig unix.Signal) bool { return sig == unix.SIGFPE })
 }
 
 const sigIgn, saRestart = 1, 0x10000000
 
 // Interrupts reports whether the process of thread tid must be traced once it has this action.
 func Interrupts(tid int, sig unix.Signal, handler, flags uint64) bool {
-	return runsScripts(tid, sig, handler) ||
-		handler > sigIgn && flags&saRestart == 0 && !slices.Contains(synchronous(), sig) && (sig != unix.SIGHUP || !inUCX(tid, handler))
-}
-
-// runsScripts recognises the interpreters that execStop needs traced, and that have no such handler before their first
-// command. Each is known by an action that it sets at its start, and that a restart sets again.
-func runsScripts(tid int, sig unix.Signal, handler uint64) bool {
-	switch {
-	case sig == unix.SIGCHLD && handler > sigIgn:
-		return slices.Contains([]string{"bash", "make"}, filepath.Base(executableOf(tid)))
-	case sig == unix.SIGFPE && handler == sigIgn:
-		return strings.HasPrefix(filepath.Base(executableOf(tid)), "perl")
-	}
-	return false
+	return handler > sigIgn && flags&saRestart == 0 && !slices.Contains(Synchronous(), sig) && (sig != unix.SIGHUP || !inUCX(tid, handler))
 }
 
 // inUCX reports whether addr is in UCX, which catches SIGHUP in every rank to turn its debug log on

@@ -14,6 +14,7 @@ import (
 // stopped handles a stop of a tracee.
 func (t *Tracer) stopped(tid int, ws unix.WaitStatus) {
 	if int(ws)>>16 == kernel.EventExec {
+		t.unthrottleAfterExec(tid)
 		t.forget(tid) // the caller has taken the id of the main thread, whose state is void
 	}
 	if t.threads.Busy(tid) {

@@ -84,9 +84,24 @@ func (t *Tracer) staysThrottled(tid int, ws unix.WaitStatus) bool {
 			return true
 		}
 	}
-	delete(t.throttled, tid)
-	if mask, err := t.sys.GetSigMask(tid); err == nil {
-		_ = t.sys.SetSigMask(tid, mask&^held.bit)
-	}
+	t.unthrottle(tid, tid)
 	return false
+}
+
+// unthrottleAfterExec keeps a new program from inheriting a signal that is held back.
+func (t *Tracer) unthrottleAfterExec(tid int) {
+	if len(t.throttled) == 0 {
+		return
+	}
+	if caller, err := t.sys.EventMsg(tid); err == nil && t.throttled[int(caller)] != nil {
+		t.unthrottle(tid, int(caller))
+	}
+}
+
+// unthrottle gives a stopped thread its mask back. It was throttled under the id former.
+func (t *Tracer) unthrottle(tid, former int) {
+	if mask, err := t.sys.GetSigMask(tid); err == nil {
+		_ = t.sys.SetSigMask(tid, mask&^t.throttled[former].bit)
+	}
+	delete(t.throttled, former)
 }

@@ -26,6 +26,7 @@ const (
 // Tracer is the tracer of an init. It lasts as long as the process. Safe for concurrent use.
 type Tracer struct {
 	announced func(nr uint64, args [6]uint64) bool
+	editor    Editor
 	calls     *Calls // nil unless it intercepts calls
 	tid       int    // of its thread
 	bell      *kernel.Bell
@@ -45,24 +46,23 @@ type Tracer struct {
 	throttled map[int]*throttled // by thread
 	holds     map[int]*Hold      // by thread
 	holdsUsed bool
-	settled   map[string]bool // environments that need no correction
 }
 
 // Start starts the tracer. announced reports whether the filter announces a call.
 //
 // Precondition: the process is pid 1, and reaps by Reap alone.
-func Start(announced func(nr uint64, args [6]uint64) bool) (*Tracer, error) {
-	return start(announced, nil)
+func Start(announced func(nr uint64, args [6]uint64) bool, editor Editor) (*Tracer, error) {
+	return start(announced, editor, nil)
 }
 
-func start(announced func(nr uint64, args [6]uint64) bool, calls *Calls) (*Tracer, error) {
+func start(announced func(nr uint64, args [6]uint64) bool, editor Editor, calls *Calls) (*Tracer, error) {
 	door, err := proc.NewDoor(waitLimit)
 	if err != nil {
 		return nil, fmt.Errorf("tracer: %w", err)
 	}
 	thread := proc.NewTracer(nil)
 	t := &Tracer{
-		announced: announced, calls: calls, threads: proc.NewResident(thread), settled: map[string]bool{},
+		announced: announced, calls: calls, threads: proc.NewResident(thread), editor: editor,
 		moving: map[int]*process{}, delivered: map[int]delivery{}, throttled: map[int]*throttled{}, holds: map[int]*Hold{},
 	}
 	if calls != nil {

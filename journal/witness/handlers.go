@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/netcall"
 	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/internal/view/addresses"
+	"github.com/lampause/lampause/internal/view/exec"
 	"github.com/lampause/lampause/internal/view/ids"
 )
 
@@ -22,7 +23,8 @@ func ShareNetwork(w *Witness, pod netcall.Pod, supervisor netcall.Line) {
 // intercept starts the layer with the handlers that the pod needs. files comes last, and may be nil. Unless that fails, it
 // calls installed before the first answer.
 func (w *Witness) intercept(files intercept.Handler, installed func()) error {
-	handlers := []intercept.Handler{&w.status}
+	overrule := new(exec.Handler)
+	handlers := []intercept.Handler{&w.status, overrule}
 	if w.network != nil {
 		handlers = append(handlers, w.network)
 	}
@@ -37,7 +39,7 @@ func (w *Witness) intercept(files intercept.Handler, installed func()) error {
 		handlers = append(handlers, files)
 	}
 	return w.layer.Start(intercept.Config{
-		Handlers: handlers, Watch: seenRules, Installed: installed, NewCall: w.pending.finish,
+		Handlers: handlers, Editor: overrule, Watch: seenRules, Installed: installed, NewCall: w.pending.finish,
 		Report: func(err error) { w.outside.add(&w.outside.unseen, err.Error()) },
 	})
 }

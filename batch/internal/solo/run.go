@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
@@ -91,7 +92,19 @@ func startProgram(ctx context.Context, n *sandbox.Sandbox, spec pid1.Spec, inher
 	for _, num := range spec.Numbers {
 		files = append(slices.Clip(files), inherited[num])
 	}
+	overruleLauncher(&spec)
 	return n.Start(ctx, spec, files...)
+}
+
+// overruleLauncher treats a launcher that is the job's first command like one that the job executes later.
+func overruleLauncher(spec *pid1.Spec) {
+	exe, _ := filepath.EvalSymlinks(spec.Path) // else it cannot be started
+	if env := rankenv.Overrule(spec.Env, exe, spec.Argv); env != nil {
+		spec.Env = env
+	}
+	if argv := rankenv.OverruleOptions(spec.Env, exe, spec.Argv); argv != nil {
+		spec.Argv = argv
+	}
 }
 
 func writePID(file string, pid int) error {
