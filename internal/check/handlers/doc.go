@@ -1,0 +1,2 @@
+// Package handlers tests the handlers of internal/intercept together, on each backend.
+package handlers
