@@ -177,7 +177,7 @@ func (f *follower) follow(dir string) {
 
 func (f *follower) followLocked(dir string) {
 	d, err := vfs.OpenDir(unix.AT_FDCWD, dir)
-	defer d.Close()
+	defer d.Close() //nolint:staticcheck // a directory that failed to open can be closed
 	covered := func() bool {
 		f.attach()
 		if other, ok := unalias(f.j, d); ok {

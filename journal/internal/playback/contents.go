@@ -3,6 +3,7 @@ package playback
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"os"
 	"path"
 	"slices"
@@ -27,7 +28,7 @@ type savedContents struct {
 // restoreContents puts back what is in a file. A copy may be newer than the blocks.
 func (sc savedContents) restoreContents(d vfs.Dir, name string, id vfs.ID, a store.Attributes) error {
 	b, err := vfs.StatFresh(sc.e.Dir.FD, store.Record(store.Blocks, id))
-	if err == unix.ENOENT || err == nil && b.Size == 0 {
+	if errors.Is(err, unix.ENOENT) || err == nil && b.Size == 0 {
 		return sc.restoreCopy(d, name, id, a)
 	}
 	if err != nil {
@@ -88,7 +89,7 @@ func (sc savedContents) openToChange(d vfs.Dir, name string, mode uint32) (*os.F
 		return unix.Openat(d.FD, name, unix.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	}
 	fd, err := open()
-	if err == unix.EACCES {
+	if errors.Is(err, unix.EACCES) {
 		if err := sc.disk.Chmod(d.FD, name, mode&0o7777|0o600); err != nil { // restore sets it right
 			return nil, err
 		}

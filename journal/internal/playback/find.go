@@ -1,6 +1,7 @@
 package playback
 
 import (
+	"errors"
 	"maps"
 	"path"
 
@@ -78,7 +79,7 @@ func (p *finder) searchOlder() error {
 func (p *finder) eachRoot(do func(d vfs.Dir) error) error {
 	for _, r := range p.e.Volume.Roots {
 		d, err := p.e.Volume.At(unix.AT_FDCWD).Open(p.e.Volume.Follow(r.Path))
-		if err == unix.ENOENT {
+		if errors.Is(err, unix.ENOENT) {
 			continue
 		}
 		if err == nil {

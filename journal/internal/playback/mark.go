@@ -23,7 +23,7 @@ func (r Rollback) MarkPlaying(ctx context.Context) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	busy := func() bool { return vfs.LockFile(f, unix.F_WRLCK) == unix.EAGAIN }
+	busy := func() bool { return errors.Is(vfs.LockFile(f, unix.F_WRLCK), unix.EAGAIN) }
 	if !busy() {
 		return f, nil
 	}
@@ -67,7 +67,7 @@ func (r Rollback) Finish() (*os.File, error) {
 			return nil, err
 		}
 		alone := vfs.LockFile(f, unix.F_WRLCK)
-		if alone == unix.EAGAIN && vfs.LockFile(f, unix.F_RDLCK) != nil {
+		if errors.Is(alone, unix.EAGAIN) && vfs.LockFile(f, unix.F_RDLCK) != nil {
 			return nil, errors.Join(store.ErrPlaying, f.Close())
 		}
 		var st unix.Stat_t

@@ -2,6 +2,7 @@ package playback
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,7 +21,7 @@ import (
 type player struct {
 	index store.Index
 
-	ctx   context.Context
+	ctx   context.Context //nolint:containedctx // a player lives within one call
 	e     *store.Epoch
 	disk  vfs.Disk
 	saved savedContents
@@ -216,7 +217,7 @@ func (p *player) moveIn(d vfs.Dir, name string, f vfs.File) error {
 		if err != nil {
 			return err
 		}
-		if err = p.disk.Unlink(d.FD, name); err == unix.EBUSY && vfs.IsSilly(name) {
+		if err = p.disk.Unlink(d.FD, name); errors.Is(err, unix.EBUSY) && vfs.IsSilly(name) {
 			return nil
 		}
 		return err // another name of the same file

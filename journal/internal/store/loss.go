@@ -85,7 +85,7 @@ func (e *Epoch) LoseName(s *vfs.Entry, why error) {
 }
 
 func (e *Epoch) distrust() {
-	if err := e.Volume.Disk.Unlink(e.Dir.FD, Whole); err != nil && err != unix.ENOENT {
+	if err := e.Volume.Disk.Unlink(e.Dir.FD, Whole); err != nil && !errors.Is(err, unix.ENOENT) {
 		e.Volume.Report.Tell(fmt.Sprintf("%s: %v", e.Dir.Path, err))
 	}
 }
@@ -97,7 +97,7 @@ const Gone = "gone"
 // LoseFile is Lose for a file that is itself given up, not just a copy of its contents.
 func (e *Epoch) LoseFile(id vfs.ID, file string, why error) {
 	e.Lose(id, file, why)
-	if err := e.Volume.Disk.Symlink("-", e.Volume.Place.FD, Record(Gone, id)); err != nil && err != unix.EEXIST {
+	if err := e.Volume.Disk.Symlink("-", e.Volume.Place.FD, Record(Gone, id)); err != nil && !errors.Is(err, unix.EEXIST) {
 		e.distrust()
 	}
 }

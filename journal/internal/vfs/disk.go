@@ -161,7 +161,7 @@ func (d Disk) removeListed(dir int, name string) error {
 		return err
 	}
 	names, err := List(dir, name)
-	if err == unix.EACCES {
+	if errors.Is(err, unix.EACCES) {
 		if err := d.Chmod(dir, name, 0o700); err != nil && !Vanished(err) {
 			return err
 		}
@@ -200,7 +200,7 @@ func (d Disk) removeListed(dir int, name string) error {
 // MoveDir moves a file, or a directory that may be protected against changes.
 func (d Disk) MoveDir(from int, old string, f File, to int, name string) error {
 	err := d.Rename(from, old, to, name, 0)
-	if err != unix.EACCES || !f.Is(unix.S_IFDIR) || f.Stat.Mode&0o200 != 0 {
+	if !errors.Is(err, unix.EACCES) || !f.Is(unix.S_IFDIR) || f.Stat.Mode&0o200 != 0 {
 		return err
 	}
 	if d.Chmod(from, old, uint32(f.Stat.Mode&0o7777|0o700)) != nil {
