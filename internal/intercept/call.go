@@ -53,9 +53,10 @@ func (c *Call) ReadWords(arg int, into []uint64) error {
 //
 // Expected errors: ErrInvalid; those of a caller that cannot be inspected.
 func (c *Call) ReadPath(arg int) (string, error) {
+	const usualPath = 256
 	buf := c.Thread.worker.buf[:unix.PathMax]
 	for at, got := c.Args[arg], 0; got < len(buf); {
-		part := buf[got:min(len(buf), got+int(arch.PageSize-at%arch.PageSize))] // the next page may not be there
+		part := buf[got:min(len(buf), got+usualPath, got+int(arch.PageSize-at%arch.PageSize))] // the next page may not be there
 		if err := c.Read(at, part); errors.Is(err, unix.EFAULT) {
 			break
 		} else if err != nil {

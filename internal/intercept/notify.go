@@ -83,7 +83,7 @@ func (s *notifyBackend) ready() *listener {
 	for len(s.all) > 1 {
 		i := slices.IndexFunc(s.polled, func(p unix.PollFd) bool { return p.Revents != 0 })
 		if i < 0 {
-			_, _ = unix.Poll(s.polled, -1) // it is repeated
+			kernel.AwaitCalls(s.polled)
 			continue
 		}
 		p := &s.polled[i]

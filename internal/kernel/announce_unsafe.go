@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -111,6 +112,17 @@ func (a *Announcer) Next(c *Announced) error {
 	return wrap("receive a call", 0, err)
 }
 
+// AwaitCalls polls listeners until one has an event or a signal arrives. Calls come in bursts, so at first the goroutine
+// keeps its processor of the Go runtime: giving it up and getting it back wakes other threads, which takes longer than
+// most answers.
+func AwaitCalls(listeners []unix.PollFd) {
+	burst := unix.NsecToTimespec(int64(5 * time.Millisecond))
+	n, _, _ := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&listeners[0])), uintptr(len(listeners)), uintptr(unsafe.Pointer(&burst)), 0, 0, 0)
+	if n == 0 {
+		_, _ = unix.Poll(listeners, -1) // the caller repeats it
+	}
+}
+
 // Waits reports whether the thread still waits for the answer. If it does, data read earlier under
 // its thread id really belongs to that thread.
 func (a *Announcer) Waits(id uint64) bool {
@@ -121,7 +133,11 @@ func (a *Announcer) Waits(id uint64) bool {
 // ioctl repeats a request that a signal has interrupted. The kernel does not, and the request has had no effect.
 func (a *Announcer) ioctl(request uintptr, arg unsafe.Pointer) (n uintptr, errno unix.Errno) {
 	for errno = unix.EINTR; errno == unix.EINTR; {
-		n, _, errno = unix.Syscall(unix.SYS_IOCTL, uintptr(a.fd), request, uintptr(arg))
+		if request == unix.SECCOMP_IOCTL_NOTIF_ADDFD { // only this one sleeps
+			n, _, errno = unix.Syscall(unix.SYS_IOCTL, uintptr(a.fd), request, uintptr(arg))
+		} else {
+			n, _, errno = unix.RawSyscall(unix.SYS_IOCTL, uintptr(a.fd), request, uintptr(arg))
+		}
 	}
 	return n, errno
 }

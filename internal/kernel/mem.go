@@ -25,6 +25,10 @@ const iovMax = 1024
 //
 // Expected errors: *Error with EFAULT (a page is not readable), ESRCH, EPERM.
 func (s *Sys) ReadMem(pid int, addr uint64, buf []byte) error {
+	if s == nil && transferAtOnce(unix.SYS_PROCESS_VM_READV, pid, addr, buf) {
+		progressed(s)
+		return nil
+	}
 	return s.ReadMemV(pid, [][]byte{buf}, []Range{{addr, addr + uint64(len(buf))}})
 }
 
@@ -33,6 +37,10 @@ func (s *Sys) ReadMem(pid int, addr uint64, buf []byte) error {
 //
 // Expected errors: as for ReadMem. On an error part of buf may be written.
 func (s *Sys) WriteMem(pid int, addr uint64, buf []byte) error {
+	if s == nil && transferAtOnce(unix.SYS_PROCESS_VM_WRITEV, pid, addr, buf) {
+		progressed(s)
+		return nil
+	}
 	return s.WriteMemV(pid, [][]byte{buf}, []Range{{addr, addr + uint64(len(buf))}})
 }
 

@@ -22,14 +22,18 @@ type Handler struct {
 	// can have another group than the job's.
 	Owners bool
 
-	programs unmapped.Programs
-	owners   unmapped.Owners
-	table    atomic.Pointer[fileid.Table]
+	programs  unmapped.Programs
+	owners    unmapped.Owners
+	table     atomic.Pointer[fileid.Table]
+	installed installed
 }
 
 // Show has all stat calls answered by a table, once the filters have the new Rules. nil withdraws a table for which they
 // could not get them.
-func (h *Handler) Show(t *fileid.Table) { h.table.Store(t) }
+func (h *Handler) Show(t *fileid.Table) {
+	h.installed.reset()
+	h.table.Store(t)
+}
 
 // statCalls lists the calls, the most frequent first.
 func statCalls() []int32 {
@@ -99,13 +103,16 @@ func (h *Handler) Handle(c *intercept.Call) bool {
 	case err != nil, !changed && (!final || q.name == noName):
 		c.Continue()
 	case !c.Commit():
-	case c.Write(q.result, encode(c, &st)) != nil:
+	case writeStatus(c, q.result, &st) != nil:
 		c.Continue() // the kernel reports the address
 	default:
 		c.Return(0, 0)
 	}
 	return true
 }
+
+// errKernel leaves a call to the kernel.
+var errKernel = errors.New("the kernel answers")
 
 // look fills st with what the caller is to see, and reports whether that differs from the kernel's answer.
 func (h *Handler) look(c *intercept.Call, q *request, st *unix.Statx_t) (changed bool, err error) {
@@ -114,6 +121,11 @@ func (h *Handler) look(c *intercept.Call, q *request, st *unix.Statx_t) (changed
 		return false, err
 	}
 	t, owners := &c.Thread, h.Owners && SeesOwners(c)
+	table := h.table.Load()
+	remembers := table != nil && !owners && t.IsPlain()
+	if remembers && h.installed.has(lookup{name, q.flags}) {
+		return false, errKernel
+	}
 	sync, mask := q.flags&syncFlags, unix.STATX_BASIC_STATS
 	if c.NR == unix.SYS_STATX {
 		mask = widenMask(c.Int(3), owners)
@@ -128,10 +140,13 @@ func (h *Handler) look(c *intercept.Call, q *request, st *unix.Statx_t) (changed
 		}
 	}
 	if c.NR == unix.SYS_STATX && name != "" && st.Attributes&unix.STATX_ATTR_AUTOMOUNT != 0 && q.flags&unix.AT_NO_AUTOMOUNT == 0 {
-		return false, errors.ErrUnsupported // the caller's own call mounts it
+		return false, errKernel // the caller's own call mounts it
 	}
 	changed = owners && h.correctOwner(fd, st)
-	if !correctIdentity(h.table.Load(), st) {
+	if !correctIdentity(table, st) {
+		if remembers {
+			h.installed.offer(lookup{name, q.flags}, st)
+		}
 		return changed, nil
 	}
 	if name != "" && !t.MayReach(q.dir, name, q.flags&unix.AT_SYMLINK_NOFOLLOW == 0) {

@@ -38,14 +38,14 @@ func timespec(t unix.StatxTimestamp) unix.Timespec {
 	return unix.Timespec{Sec: t.Sec, Nsec: int64(t.Nsec)}
 }
 
-// encode returns a status in the form of the call's result.
-func encode(c *intercept.Call, st *unix.Statx_t) []byte {
+// writeStatus gives the caller a status, in the form of its call.
+func writeStatus(c *intercept.Call, at uint64, st *unix.Statx_t) error {
 	if c.NR == unix.SYS_STATX {
-		return kernel.StatusBytes(st)
+		return c.Write(at, kernel.StatusBytes(new(*st))) // the copy keeps st off the heap
 	}
-	return kernel.StatusBytes(&unix.Stat_t{
+	return c.Write(at, kernel.StatusBytes(&unix.Stat_t{
 		Dev: unix.Mkdev(st.Dev_major, st.Dev_minor), Ino: st.Ino, Nlink: uint64(st.Nlink), Mode: uint32(st.Mode), Uid: st.Uid, Gid: st.Gid,
 		Rdev: unix.Mkdev(st.Rdev_major, st.Rdev_minor), Size: int64(st.Size), Blksize: int64(st.Blksize), Blocks: int64(st.Blocks),
 		Atim: timespec(st.Atime), Mtim: timespec(st.Mtime), Ctim: timespec(st.Ctime),
-	})
+	}))
 }
