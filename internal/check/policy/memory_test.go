@@ -46,7 +46,7 @@ func memoryWriters() map[string]string {
 		"memory.clear":            "a token in lampause's page, which validates the soft-dirty bits",
 
 		// What the kernel would write for a system call.
-		"stat.Handle":              "the result of stat",
+		"stat.writeStatus":         "the result of stat",
 		"ids.getgroups":            "the result of getgroups",
 		"ids.getACL":               "the result of getxattr",
 		"addresses.writeAddress":   "the address of a socket",
