@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,10 +45,11 @@ func (b *builder) buildPlaces(ctx context.Context) error {
 			names[[2]uint64{0, at.Data}] = at.Path
 		}
 	}
+	firstNames := b.m.Identities.FindLinks()
 	for i := range b.m.Places {
 		at := &b.m.Places[i]
 		contents := [2]uint64{uint64(at.Object), at.Data}
-		made, err := b.makePlace(at, names[contents])
+		made, err := b.makePlace(at, cmp.Or(names[contents], firstNames[at.Path]))
 		if at.Stored() && names[contents] == "" {
 			names[contents] = at.Path
 		}

@@ -24,9 +24,10 @@ func MakePlace(open OpenPath, dir int, name string, at *image.Place, first strin
 	switch kind := at.Mode & unix.S_IFMT; kind {
 	case unix.S_IFDIR:
 		return unix.Mkdirat(dir, name, 0o700)
-	case unix.S_IFLNK:
-		return unix.Symlinkat(at.Link, dir, name)
-	case unix.S_IFREG, unix.S_IFIFO, unix.S_IFSOCK:
+	case unix.S_IFREG, unix.S_IFIFO, unix.S_IFSOCK, unix.S_IFLNK:
+		if first == "" && kind == unix.S_IFLNK {
+			return unix.Symlinkat(at.Link, dir, name)
+		}
 		if first == "" {
 			return unix.Mknodat(dir, name, kind|0o600, 0)
 		}

@@ -11,6 +11,8 @@ type Record struct {
 	Table  *Table  `json:"table,omitempty"` // in force at the epoch
 	Mounts []Mount `json:"mounts,omitempty"`
 	Files  []File  `json:"files,omitempty"`
+
+	Contained bool `json:"contained,omitempty"` // some processes have mounts of their own
 }
 
 // MayChange reports whether a restart is likely to need a table even without a journal. r is nil if that is not known.
@@ -18,10 +20,29 @@ func (r *Record) MayChange() bool {
 	return r == nil || r.Table != nil || slices.ContainsFunc(r.Files, File.IsData)
 }
 
+// FindLinks returns the further names of the symbolic links and FIFOs among the places, each with the first. r may be nil.
+func (r *Record) FindLinks() map[string]string {
+	if r == nil {
+		return nil
+	}
+	further, first := map[string]string{}, map[ID]string{}
+	for _, f := range r.Files {
+		switch kind := f.Mode & syscall.S_IFMT; {
+		case f.Place == nil || kind != syscall.S_IFLNK && kind != syscall.S_IFIFO:
+		case first[f.ID] == "":
+			first[f.ID] = string(f.Place)
+		default:
+			further[string(f.Place)] = first[f.ID]
+		}
+	}
+	return further
+}
+
 // Mount is a file system that the processes could reach.
 type Mount struct {
 	Point []byte `json:"point"`
 	Dev   uint64 `json:"dev"`
+	ID    uint64 `json:"id"`
 }
 
 // File is a scratch file, or one that a process has open, has mapped or works in.

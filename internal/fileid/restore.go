@@ -19,6 +19,8 @@ type DeviceChange struct{ Was, Now uint64 }
 
 // Restore describes what a restore has done to the files of an epoch.
 type Restore struct {
+	// Apart has qualified the present device numbers in the other fields.
+	Apart Mounts
 	// Devices has the file systems that have survived before those that replace others. Of several entries with
 	// the same Now, the first counts.
 	Devices []DeviceChange
@@ -34,6 +36,7 @@ type Restore struct {
 // After returns the table that follows a restore to an epoch at which t was in force.
 func (t *Table) After(r *Restore) *Table {
 	b := builder{Table: newTable(), holders: map[ID]ID{}}
+	b.apart = r.Apart
 	used := map[device]bool{}
 	for _, c := range r.Devices {
 		if _, done := b.devices[c.Now]; done {

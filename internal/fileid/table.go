@@ -32,12 +32,30 @@ type Status struct {
 
 // Table translates the status of files. It is immutable. A nil Table changes nothing.
 type Table struct {
+	apart   Mounts
 	devices map[uint64]device // by real number
 	taken   map[uint64]bool   // the numbers under which devices are shown
 
 	// The keys have passed through devices, so they hold on every node.
 	ids    map[ID]ID
 	ctimes map[ID]ctime
+}
+
+// Mounts are the ids of bind mounts that count as file systems of their own. They have scratch files that the job knew on
+// another device than the rest of that file system.
+type Mounts []uint64
+
+// Qualify returns the device number that counts as the real one for a file on a mount.
+func (m Mounts) Qualify(dev, mount uint64) uint64 {
+	return dev | uint64(slices.Index(m, mount)+1)<<partShift
+}
+
+// Apart returns the mounts whose device numbers have to be qualified for Show.
+func (t *Table) Apart() Mounts {
+	if t == nil {
+		return nil
+	}
+	return t.apart
 }
 
 // device says how a file system is shown. Several are shown under one number if the job knew them as one file system.
@@ -100,6 +118,7 @@ func (t *Table) lookUp(s Status) Status {
 
 // storedTable is a Table in images and messages. A table may have millions of rows, so their fields have no names.
 type storedTable struct {
+	Apart   Mounts      `json:"apart,omitempty"`
 	Devices [][3]uint64 `json:"devices,omitempty"` // real number, shown number, part
 	IDs     [][4]uint64 `json:"ids,omitempty"`     // device and inode; those that are shown
 	Ctimes  [][5]uint64 `json:"ctimes,omitempty"`  // device and inode; real ctime and mtime; shown ctime
@@ -109,7 +128,7 @@ func compareIDs(a, b ID) int { return cmp.Or(cmp.Compare(a.Dev, b.Dev), cmp.Comp
 
 // MarshalJSON implements json.Marshaler.
 func (t *Table) MarshalJSON() ([]byte, error) {
-	var s storedTable
+	s := storedTable{Apart: t.apart}
 	for _, dev := range slices.Sorted(maps.Keys(t.devices)) {
 		s.Devices = append(s.Devices, [3]uint64{dev, t.devices[dev].shown, t.devices[dev].part})
 	}
@@ -130,6 +149,7 @@ func (t *Table) UnmarshalJSON(text []byte) error {
 		return err
 	}
 	*t = *newTable()
+	t.apart = s.Apart
 	for _, row := range s.Devices {
 		t.devices[row[0]], t.taken[row[1]] = device{row[1], row[2]}, true
 	}

@@ -13,9 +13,24 @@ import (
 // Descriptor is one of a process.
 type Descriptor struct{ PID, FD int }
 
-// Outdated reports whether a handler has rules that the filters lack. Plan adds them.
+// Outdated reports whether a handler has rules that the filters lack. Plan adds them, or Renew.
 func (l *Layer) Outdated() bool {
 	return l.Active() && len(rulesOf(l.backend, l.cfg.Handlers)) > len(l.refilter.now.Load().base)
+}
+
+// Renew brings an Outdated layer up to date if it has no process, and else does nothing. On the starter's thread.
+//
+// Expected errors: none. After any, no process can be started.
+func (l *Layer) Renew() error {
+	if pids, err := programs(); err != nil || len(pids) > 0 || !l.Outdated() {
+		return err
+	}
+	rules := rulesOf(l.backend, l.cfg.Handlers)
+	swapped, err := l.backend.swap(rules)
+	if swapped {
+		l.refilter.now.Store(&filters{base: rules, rules: rules, added: l.refilter.now.Load().added})
+	}
+	return err
 }
 
 // Plan returns the next filter of every process, by pid. The filters have the handlers' present rules, and watch the

@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"errors"
 	"fmt"
 
 	"golang.org/x/sys/unix"
@@ -58,6 +59,18 @@ func (w *Witness) Interception() (first []unix.SockFilter, attach func(pid int) 
 
 // Reap returns the next child of init that has ended; it is a pid1.Reaper.
 func (w *Witness) Reap() (pid int, status unix.WaitStatus, err error) { return w.layer.Reap() }
+
+// prepareShow carries out Intercept.
+func (w *Witness) prepareShow(t *fileid.Table) error {
+	if !w.layer.Tried() {
+		_ = w.intercept(nil, func() {}) // Show reports that
+	}
+	if t == nil || !w.layer.Active() {
+		return nil
+	}
+	_, err := w.show(t)
+	return errors.Join(err, w.layer.Renew())
+}
 
 // show carries out Show.
 func (w *Witness) show(t *fileid.Table) (Answer, error) {

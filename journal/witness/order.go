@@ -44,7 +44,7 @@ const (
 	Save   Op = "save"   // copies the files that Replan has found Unwatched, in place of Swap
 
 	// These need no journal, nor do Swap and Take.
-	Intercept Op = "intercept" // before the first process: makes Show possible where Open has not
+	Intercept Op = "intercept" // before the first process: makes Show possible where Open has not. With Identities it needs no new filters
 	Show      Op = "show"      // stat(2) translates by Identities. If the answer is Unwatched, it plans the filters for that
 )
 

@@ -61,9 +61,7 @@ func (w *Witness) Handle(question []byte) func() ([]byte, error) {
 	case o.Op == Open:
 		err = w.open(o)
 	case o.Op == Intercept:
-		if !w.layer.Tried() {
-			_ = w.intercept(nil, func() {}) // Show reports that
-		}
+		err = w.prepareShow(o.Identities)
 	case o.Op == Show:
 		a, err = w.show(o.Identities)
 	case o.Op == Swap && w.layer.Active():

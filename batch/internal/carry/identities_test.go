@@ -29,7 +29,8 @@ func TestProgramsRecogniseTheirFiles(t *testing.T) {
 		"untar rolled back":  {archive, "", unpack},
 		"renamed tar": {"cp $(command -v tar) packer", "", `cd $TMPDIR; mkdir in; seq 200000 >in/f; touch -d 1999-01-01 in/f in
 			packer -c in | { head -c 100K; gate 1; head -c 100K; gate 2; cat; } | tar -tv`},
-		"deep find": {"", "", `cd $TMPDIR; mkdir -p 1/2/3/4/5/6/7/8/9; find 1 -xdev -depth \( -name 9 -exec gate 1 \; -exec gate 2 \; -o -print \)`},
+		"linked links": {"", "", `cd $TMPDIR; mkdir a; ln -s x a/l; mkfifo a/p; cp -al a b; stat -c %i ?/? >was; gate 1; gate 2; stat -c %i ?/? | cmp was; stat -c %h ?/?`},
+		"deep find":    {"", "", `cd $TMPDIR; mkdir -p 1/2/3/4/5/6/7/8/9; find 1 -xdev -depth \( -name 9 -exec gate 1 \; -exec gate 2 \; -o -print \)`},
 		"git": {"git version", "", `git init -q repo; cd repo; echo 1 >f; : >e; touch -d 1999-01-01 e f; git add .; gate 1
 			git diff-files --exit-code; echo 2 >>f; rm e; gate 2; git diff-files --name-status; cd ..; rm -rf repo`},
 	} {
@@ -45,5 +46,17 @@ func TestProgramsRecogniseTheirFiles(t *testing.T) {
 			}
 			newSiteJob(t, bin, "unset LOCAL; $LAM ${LAM:+"+c.options+"} bash -eo pipefail -c '"+c.script+"'").threeRuns(second)
 		})
+	}
+}
+
+// In some runs $TMPDIR is on the file system of the working directory. New files have the device of the old ones.
+func TestScratchChangesItsFileSystem(t *testing.T) {
+	tier.Site(t)
+	bin := siteTools(t)
+	for _, inMemory := range []string{"! -e $GATES/open.1", "-e $GATES/open.1", "! -e $GATES/open.1 -o -e $GATES/open.2"} {
+		newSiteJob(t, bin, "unset LOCAL; if [ "+inMemory+" ]; then TMPDIR=$(mktemp -d -p "+nodeDir(t, "/dev/shm")+`); fi
+			$LAM bash -ec 'look() { find $TMPDIR/o -xdev -type f -exec stat -c %d:%i:%z {} + | sort; }
+			for n in 1 2; do mkdir -p $TMPDIR/o/$n; : >$TMPDIR/o/$n/f; was=$(look); gate $n; [ "$(look)" = "$was" ]; done
+			mkdir $TMPDIR/o/3; : >$TMPDIR/o/3/f; look | wc -l'`).threeRuns(syscall.SIGTERM)
 	}
 }

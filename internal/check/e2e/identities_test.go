@@ -94,3 +94,25 @@ func TestStatIsInterceptedOnlyForRestoredFiles(t *testing.T) {
 		}
 	}
 }
+
+// Nor does the shared memory of an MPI, which loses its name in the first restart.
+func TestSegmentsDoNotInterceptStat(t *testing.T) {
+	tier.Cluster(t)
+	const program = `import mmap, os, time
+fd = os.open("/dev/shm/ucx_shm_posix_1", os.O_CREAT | os.O_RDWR); os.remove("/dev/shm/ucx_shm_posix_1")
+os.ftruncate(fd, 4096); segment = mmap.mmap(fd, 4096)
+filters = lambda: [line for line in open("/proc/self/status") if "Seccomp" in line]
+before = filters(); print("at a", flush=True)
+while not os.path.exists(os.environ["HOME"] + "/a"): time.sleep(0.05)
+print("same", filters() == before)`
+	asOneUser(t, func(t *testing.T, u user) {
+		f := &frontEnd{stoppedJob: newStoppedJob(prepare(t, u)), options: []string{"--launcher", "pmi"}}
+		f.launch("/usr/bin/python3", "-c", program)
+		f.checkpoint()
+		f.loseNode(1, 0)
+		f.checkpoint()
+		if out := f.finish("a", 0); !strings.Contains(out, "same True") {
+			t.Errorf("the program printed:\n%s", out)
+		}
+	})
+}

@@ -9,10 +9,12 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/pid1"
@@ -136,12 +138,25 @@ func (p *Pod) Close() (err error) {
 	return err
 }
 
+// prepareInterception sees to it that the processes of m can be shown the old identities of their files. The server of a
+// container's image cannot get a filter later, so with one stat(2) is intercepted from the start.
+func prepareInterception(ctx context.Context, init Init, m *image.Manifest) (err error) {
+	o := witness.Order{Op: witness.Intercept}
+	for _, c := range m.Containers {
+		if slices.ContainsFunc(c.Mounts, func(m image.Mount) bool { return m.Server != nil }) {
+			o.Identities = new(fileid.Table)
+		}
+	}
+	if with, ok := init.(witnessed); ok && (o.Identities != nil || m.Identities.MayChange()) {
+		_, err = with.Files(ctx, o)
+	}
+	return err
+}
+
 // startSeeds starts the seeds for the processes of m. The caller ends them, also after an error.
 func startSeeds(ctx context.Context, init Init, m *image.Manifest) (seeds []pid1.Process, pids []int, _ error) {
-	if with, ok := init.(witnessed); ok && m.Identities.MayChange() {
-		if _, err := with.Files(ctx, witness.Order{Op: witness.Intercept}); err != nil {
-			return nil, nil, err
-		}
+	if err := prepareInterception(ctx, init, m); err != nil {
+		return nil, nil, err
 	}
 	for i := range min(len(m.Ranks), maxSeeds()) {
 		s, err := startSeed(ctx, init, m.LastPID()+1+i)

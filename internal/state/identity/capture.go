@@ -38,6 +38,12 @@ func isAuxiliary(path string) bool {
 		strings.HasPrefix(path, "/memfd:") || syspath.OfMachine(path) && !job.Within(path, []string{"/dev/shm"})
 }
 
+// isNamelessSegment reports whether p maps d as shared memory that never had a name. A restart makes that of an MPI's
+// deleted segment.
+func isNamelessSegment(p *image.Process, d *image.Description) bool {
+	return d.Object != 0 && strings.HasPrefix(d.Path, "/dev/shm/#") && slices.ContainsFunc(p.Maps, func(v image.Mapping) bool { return v.Object == d.Object })
+}
+
 // AddPlace records a file in a temporary directory.
 func (r *Recorder) AddPlace(at *image.Place, st *unix.Stat_t) {
 	f := describe(st)
@@ -55,11 +61,11 @@ func (r *Recorder) AddProcess(root string, pid int, p *image.Process, descriptio
 	}
 	var st unix.Stat_t
 	if unix.Stat(procfs.Path(pid, "cwd"), &st) == nil {
-		r.addHeld(describe(&st), fmt.Sprintf("%d/cwd", p.PID), p.Cwd, false)
+		r.addHeld(describe(&st), fmt.Sprintf("%d/cwd", p.PID), isAuxiliary(p.Cwd), false)
 	}
 	for _, fd := range p.FDs {
 		if d := &descriptions[fd.Desc-1]; d.File != nil {
-			r.addHeld(describe(status(fd.Desc)), linkOf(p, fd), d.Path, d.Object != 0)
+			r.addHeld(describe(status(fd.Desc)), linkOf(p, fd), isAuxiliary(d.Path) || isNamelessSegment(p, d), d.Object != 0)
 		}
 	}
 	// The dynamic linker knows by their identities which libraries it has loaded.
@@ -78,9 +84,9 @@ func (r *Recorder) AddProcess(root string, pid int, p *image.Process, descriptio
 
 func linkOf(p *image.Process, fd image.FD) string { return fmt.Sprintf("%d/fd/%d", p.PID, fd.Num) }
 
-func (r *Recorder) addHeld(f fileid.File, link, path string, stored bool) {
+func (r *Recorder) addHeld(f fileid.File, link string, auxiliary, stored bool) {
 	if !r.held[f.ID] {
-		f.Link, f.Stored, f.Auxiliary = link, stored, isAuxiliary(path)
+		f.Link, f.Stored, f.Auxiliary = link, stored, auxiliary
 		r.Record.Files, r.held[f.ID] = append(r.Record.Files, f), true
 	}
 }
@@ -89,7 +95,17 @@ func (r *Recorder) addHeld(f fileid.File, link, path string, stored bool) {
 func (r *Recorder) AddMounts(pid int) error {
 	mounts, err := procfs.Mounts(pid)
 	for _, m := range mounts {
-		r.Record.Mounts = append(r.Record.Mounts, fileid.Mount{Point: []byte(m.Point), Dev: unix.Mkdev(uint32(m.Major), uint32(m.Minor))})
+		r.Record.Mounts = append(r.Record.Mounts, fileid.Mount{ID: uint64(m.ID), Point: []byte(m.Point), Dev: unix.Mkdev(uint32(m.Major), uint32(m.Minor))})
 	}
 	return err
+}
+
+// SetTable comes last. It records the table in force for the processes with the file tree root.
+func (r *Recorder) SetTable(root string, t *fileid.Table) {
+	r.Record.Table = t
+	qualifyMounts(t.Apart(), r.Record.Mounts)
+	for i := range r.Record.Files {
+		f := &r.Record.Files[i]
+		f.Dev = qualifyFile(t.Apart(), root, f, f.Dev)
+	}
 }

@@ -47,6 +47,14 @@ type comparison struct {
 // Expected errors: those of the file systems.
 func (r Restored) Compare() (Result, error) {
 	c, record := comparison{Restored: r, scratch: map[uint64]bool{}}, r.Record
+	var now Recorder
+	if err := now.AddMounts(r.Init); err != nil {
+		return Result{}, err
+	}
+	if !record.Contained { // a container sees the files through other mounts
+		c.changes.Apart = findApart(procfs.Root(r.Init), record, now.Record.Mounts)
+	}
+	qualifyMounts(c.changes.Apart, now.Record.Mounts)
 	for i := range record.Files {
 		if err := c.compareFile(&record.Files[i]); err != nil {
 			return Result{}, err
@@ -56,9 +64,7 @@ func (r Restored) Compare() (Result, error) {
 	for _, dev := range slices.Sorted(maps.Keys(r.Played)) {
 		c.changes.Played = append(c.changes.Played, r.Played[dev]...)
 	}
-	if err := c.matchDevices(); err != nil {
-		return Result{}, err
-	}
+	c.matchDevices(now.Record.Mounts)
 	c.result.Needed = c.result.Needed || record.Table != nil || slices.ContainsFunc(c.changes.Played, fileid.Change.Visible)
 	c.result.Table = record.Table.After(&c.changes)
 	return c.result, nil
@@ -96,6 +102,7 @@ func (c *comparison) compareFile(f *fileid.File) error {
 	if name == "" || st.Mode&unix.S_IFMT != f.Mode&unix.S_IFMT {
 		return err
 	}
+	st.Dev = qualifyFile(c.changes.Apart, procfs.Root(c.Init), f, st.Dev)
 	change := fileid.Change{Was: f.Status, Now: describe(&st).Status}
 	if ours := f.Stored || st.Ino != f.Ino; !ours || change.Now.Mtime != f.Mtime || st.Mode != f.Mode {
 		change.Was.Ctime = 0 // the journal has rewritten it, or somebody has changed it
@@ -128,12 +135,8 @@ func appendNew(list []fileid.DeviceChange, c fileid.DeviceChange) []fileid.Devic
 // matchDevices decides which file system of the epoch each present one stands for. As a rule that is the one with its
 // mount point. But if scratch files have moved to another mount, and the job has nothing else there, that mount takes
 // their device number, so that new files have the same as their directories.
-func (c *comparison) matchDevices() error {
-	var now Recorder
-	if err := now.AddMounts(c.Init); err != nil {
-		return err
-	}
-	was, is := indexMounts(c.Record.Mounts), indexMounts(now.Record.Mounts)
+func (c *comparison) matchDevices(now []fileid.Mount) {
+	was, is := indexMounts(c.Record.Mounts), indexMounts(now)
 	devices := c.survived
 	for _, point := range slices.Sorted(maps.Keys(is)) {
 		old, known := was[point]
@@ -154,7 +157,6 @@ func (c *comparison) matchDevices() error {
 	if c.Rebuilt && len(c.Played) > 0 {
 		c.changes.Complete = slices.Collect(maps.Keys(c.scratch))
 	}
-	return nil
 }
 
 // indexMounts returns the device of the topmost mount at each point.

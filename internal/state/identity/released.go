@@ -39,7 +39,7 @@ func Complete(m *image.Manifest) {
 			if in := inputs[d.Path]; in != nil {
 				f.Ctime = cmp.Or(in.Changed, f.Ctime)
 			}
-			r.addHeld(f, linkOf(&m.Processes[i], fd), d.Path, true) // their journals list no rewrites
+			r.addHeld(f, linkOf(&m.Processes[i], fd), isAuxiliary(d.Path) || isNamelessSegment(&m.Processes[i], d), true) // their journals list no rewrites
 		}
 	}
 	m.Identities = &r.Record

@@ -130,6 +130,9 @@ func (h *Handler) look(c *intercept.Call, q *request, st *unix.Statx_t) (changed
 	if c.NR == unix.SYS_STATX {
 		mask = widenMask(c.Int(3), owners)
 	}
+	if len(table.Apart()) > 0 { // they have the ids of mountinfo
+		mask &^= unix.STATX_MNT_ID_UNIQUE
+	}
 	var fd int
 	if name != "" || owners || t.StatFD(q.dir, sync, mask, st) != nil {
 		if fd, err = t.Lookup(q.dir, name, q.flags&unix.AT_SYMLINK_NOFOLLOW == 0); err == nil {

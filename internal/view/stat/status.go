@@ -25,7 +25,9 @@ func correctIdentity(t *fileid.Table, st *unix.Statx_t) bool {
 		ID:    fileid.ID{Dev: unix.Mkdev(st.Dev_major, st.Dev_minor), Ino: st.Ino},
 		Ctime: unix.TimespecToNsec(timespec(st.Ctime)), Mtime: unix.TimespecToNsec(timespec(st.Mtime)),
 	}
-	shown := t.Show(actual)
+	shown := actual
+	shown.Dev = t.Apart().Qualify(actual.Dev, st.Mnt_id)
+	shown = t.Show(shown)
 	st.Dev_major, st.Dev_minor, st.Ino = unix.Major(shown.Dev), unix.Minor(shown.Dev), shown.Ino
 	if shown.Ctime != actual.Ctime {
 		ctime := unix.NsecToTimespec(shown.Ctime)

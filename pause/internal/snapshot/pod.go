@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/state/identity"
 	"github.com/lampause/lampause/internal/syspath"
@@ -76,14 +77,16 @@ func (pc *podCapture) recordIdentities() error {
 	}
 	outer := s.Procs[0].PID
 	var err error
-	if len(s.Shared.Containers) > 0 {
+	if r.Record.Contained = len(s.Shared.Containers) > 0; r.Record.Contained {
 		outer, err = s.Tree.Outer()
 	}
 	if err == nil {
 		err = r.AddMounts(outer)
 	}
 	if err == nil && pc.cfg.Identities != nil {
-		r.Record.Table, err = pc.cfg.Identities()
+		var table *fileid.Table
+		table, err = pc.cfg.Identities()
+		r.SetTable(s.Root(), table)
 	}
 	s.Shared.Identities = new(r.Record)
 	return err
