@@ -42,7 +42,16 @@ func (v vars) renameInterfaces(t Target) {
 		_, param, _ := strings.Cut(key, "_MCA_")
 		if value, ok := PodInterfaces(param); ok {
 			v[key] = strings.Replace(value, PodLink, t.link(), 1)
-		} else if matches(key, "HYDRA_IFACE", "I_MPI_HYDRA_IFACE", "MPIR_CVAR_NEMESIS_TCP_NETWORK_IFACE", "GLOO_SOCKET_IFNAME") {
+		} else if matches(key, "MPIR_CVAR_NEMESIS_TCP_NETWORK_IFACE", "GLOO_SOCKET_IFNAME") {
+			v[key] = t.link()
+		}
+	}
+}
+
+// selectHydraInterface replaces the interface by which hydra's proxies reach their launcher, if one is named.
+func (v vars) selectHydraInterface(t Target) {
+	for _, key := range []string{"HYDRA_IFACE", "I_MPI_HYDRA_IFACE"} {
+		if _, ok := v[key]; ok {
 			v[key] = t.link()
 		}
 	}

@@ -115,3 +115,18 @@ func TestNamedWindowsReachRanks(t *testing.T) {
 		}
 	}
 }
+
+// On one node hydra gets the loopback interface, whether the host's is inherited, set by a module, or an option.
+func TestHydraInterfaceOnOneNode(t *testing.T) {
+	for _, key := range []string{"HYDRA_IFACE", "I_MPI_HYDRA_IFACE"} {
+		inherited := Make([]string{key + "=ib0"}, Target{})
+		loaded := Overrule(append(Make(nil, Target{}), key+"=ib0"), "/bin/mpiexec.hydra", nil)
+		if a, b := parse(inherited)[key], parse(loaded)[key]; a != "lo" || b != "lo" {
+			t.Errorf("%s is %q if inherited, and %q after a module; want lo", key, a, b)
+		}
+	}
+	got := OverruleOptions(Make(nil, Target{}), "/bin/mpiexec.hydra", strings.Fields("mpiexec -iface ib0 app -iface ib0"))
+	if want := "mpiexec -iface lo app -iface ib0"; strings.Join(got, " ") != want {
+		t.Errorf("got %q, want %s", got, want)
+	}
+}

@@ -97,6 +97,7 @@ func (v vars) selectAgain(t Target) {
 }
 
 func (v vars) selectTransports(t Target) {
+	v.selectHydraInterface(t)
 	v.selectUCX(t)
 	v.selectLibfabric(t)
 	v.selectOpenMPI(t)
