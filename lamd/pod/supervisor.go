@@ -271,7 +271,7 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	g.Go(func() error { return s.shield.Run(ctx) })
 	g.Go(func() error { return s.watchConnections(ctx) })
 	if s.spec.Spec.Launcher != "" && len(s.spec.Layout) > 1 {
-		g.Go(func() error { return mpi.WatchFinalize(ctx, s.procs.Everybody) })
+		g.Go(func() error { return s.mpi.WatchFinalize(ctx, s.procs.Everybody, s.phases.Idle) })
 	}
 	g.Go(func() error { return s.watch.Run(ctx) })
 	g.Go(func() error { return s.consent.Run(ctx) })

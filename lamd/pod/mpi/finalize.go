@@ -6,12 +6,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
@@ -30,11 +32,12 @@ const (
 	flushSize    = len(flushRequest) + 4
 )
 
-// WatchFinalize ends those hangs, until ctx ends.
-func WatchFinalize(ctx context.Context, processes func() map[int]job.Rank) error {
+// WatchFinalize ends those hangs, until ctx ends. idle runs a function while nothing else may freeze the ranks.
+func (l *Library) WatchFinalize(ctx context.Context, processes func() map[int]job.Rank, idle func(context.Context, func(context.Context) error) error) error {
 	var before map[int]bool
 	for range wait.Ticks(ctx, finalizeLook) {
 		now := map[int]bool{}
+		unread := sync.OnceValue(l.listUnread)
 		for pid := range processes() {
 			if name, _ := procfs.Read(pid, "comm"); strings.TrimSpace(string(name)) != hydraProxy { // or it has ended
 				continue
@@ -42,7 +45,7 @@ func WatchFinalize(ctx context.Context, processes func() map[int]job.Rank) error
 			ranks, _ := procfs.Tree(pid) // likewise
 			for _, rank := range ranks {
 				if now[rank] = awaitsLauncher(rank); now[rank] && before[rank] {
-					refuseFlushes(rank)
+					_ = idle(ctx, func(context.Context) error { return refuseFlushes(rank, unread) }) // the next look tries again
 				}
 			}
 		}
@@ -63,22 +66,35 @@ func awaitsLauncher(pid int) bool {
 	return err == nil && st.State == 'S' && slices.Contains(env, "PMI_FD="+strconv.FormatUint(args[0], 10))
 }
 
-// refuseFlushes shuts down the connections of a process that hold nothing but a flushRequest.
-func refuseFlushes(pid int) {
-	var sys *kernel.Sys
-	fds, _ := procfs.FDs(pid) // it has ended
-	for _, num := range fds {
-		if link, err := os.Readlink(procfs.FDPath(pid, num)); err != nil || !strings.HasPrefix(link, "socket:") {
-			continue
-		}
-		fd, err := sys.DupFrom(pid, num)
-		if err != nil {
-			continue
-		}
-		unread := make([]byte, flushSize+1)
-		if n, _, err := unix.Recvfrom(fd, unread, unix.MSG_PEEK|unix.MSG_DONTWAIT); err == nil && n == flushSize && strings.HasPrefix(string(unread), flushRequest) {
+// listUnread returns the connections with unread bytes, as /proc/PID/fd calls them.
+func (l *Library) listUnread() map[string]bool {
+	sockets, _ := procfs.TCPSockets() // the next look tries again
+	links := procfs.UnreadSockets(sockets)
+	for _, link := range l.cfg.Unread() {
+		links[link] = true
+	}
+	return links
+}
+
+// refuseFlushes shuts down the connections of a process that hold nothing but a flushRequest. Without kernel.Pidfd,
+// fetching a descriptor freezes the process, so only the connections in unread are fetched.
+func refuseFlushes(pid int, unread func() map[string]bool) error {
+	nums, _ := procfs.FDs(pid) // it has ended
+	nums = slices.DeleteFunc(nums, func(num int) bool {
+		link, err := os.Readlink(procfs.FDPath(pid, num))
+		return err != nil || !strings.HasPrefix(link, "socket:") || !kernel.Pidfd.Available() && !unread()[link]
+	})
+	if len(nums) == 0 {
+		return nil
+	}
+	sys := kernel.New(nil)
+	fds, err := proc.DupAll(sys, pid, nil, nums)
+	for _, fd := range fds {
+		data := make([]byte, flushSize+1)
+		if n, _, err := unix.Recvfrom(fd, data, unix.MSG_PEEK|unix.MSG_DONTWAIT); err == nil && n == flushSize && strings.HasPrefix(string(data), flushRequest) {
 			_ = sys.Shutdown(fd, unix.SHUT_WR) // else the peer is gone already
 		}
 		_ = unix.Close(fd) // a duplicate
 	}
+	return err
 }

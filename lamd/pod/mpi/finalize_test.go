@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 )
 
@@ -33,6 +34,12 @@ func connection(t *testing.T, text string) (net.Conn, *os.File) {
 }
 
 func TestHangInFinalizeUnderHydraEnds(t *testing.T) {
+	t.Run("this kernel", checkHangEnds)
+	t.Setenv(kernel.WithoutEnv, string(kernel.Pidfd))
+	t.Run("without pidfd", checkHangEnds)
+}
+
+func checkHangEnds(t *testing.T) {
 	const flush = flushRequest + "\x00\x00\x00\x00"
 	sending, withData := connection(t, flush+"message")
 	flushing, withFlush := connection(t, flush)
@@ -47,7 +54,9 @@ func TestHangInFinalizeUnderHydraEnds(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() {
-		done <- WatchFinalize(ctx, func() map[int]job.Rank { return map[int]job.Rank{cmd.Process.Pid: 0} })
+		l := &Library{cfg: Config{Unread: func() []string { return nil }}}
+		idle := func(ctx context.Context, f func(context.Context) error) error { return f(ctx) }
+		done <- l.WatchFinalize(ctx, func() map[int]job.Rank { return map[int]job.Rank{cmd.Process.Pid: 0} }, idle)
 	}()
 	formattest.Must(t, flushing.SetReadDeadline(time.Now().Add(time.Minute)))
 	if _, err := flushing.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
