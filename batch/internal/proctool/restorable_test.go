@@ -25,13 +25,13 @@ func (w *world) preflight(l *life, flags ...string) {
 }
 
 // python starts a copy of Python, ./python, with a script that may call wait(name) to wait for a file.
-func (w *world) python(script string) *life {
+func (w *world) python(script string, flags ...string) *life {
 	const prelude = `import fcntl, mmap, os, socket, threading, time
 def wait(name):
     print("before", name, flush=True)
     while not os.path.exists(name): time.sleep(.01)
 `
-	return w.start("run", "sh", "-c", `cp /usr/bin/python3 python && exec ./python -ISc "$0"`, prelude+script)
+	return w.start(append(append([]string{"run"}, flags...), "sh", "-c", `cp /usr/bin/python3 python && exec ./python -ISc "$0"`, prelude+script)...)
 }
 
 // A checkpoint that no restart would accept is refused. The program runs on, and the previous image stays.

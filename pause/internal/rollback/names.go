@@ -162,6 +162,9 @@ func finishNames(wanted map[string]bool, root string, pl *filePlan) error {
 	}
 	for _, at := range slices.Backward(pl.snap.Shared.Places) {
 		if !wanted[at.Path] {
+			if err := restoreShmTimes(root, pl.snap, &at); err != nil {
+				return fmt.Errorf("times of %s: %w", at.Path, err)
+			}
 			continue
 		}
 		if key := pl.snap.Inode(&at); key != nil {
@@ -177,6 +180,18 @@ func finishNames(wanted map[string]bool, root string, pl *filePlan) error {
 		}
 	}
 	return nil
+}
+
+// restoreShmTimes restores the times of a place if it is shared memory, whose contents every rollback rewrites.
+func restoreShmTimes(root string, snap *snapshot.Snapshot, at *image.Place) error {
+	if at.Object == 0 {
+		return nil
+	}
+	o := snap.Objects[at.Object-1]
+	if o.Kind != image.ObjectShm || !object.Leads(root, at.Path, &unix.Stat_t{Dev: o.Key.Dev, Ino: o.Key.Ino}) {
+		return nil
+	}
+	return scratch.SetTimes(unix.AT_FDCWD, root+at.Path, at)
 }
 
 // followNames brings the names of the snapshot up to date, once files are rolled back.

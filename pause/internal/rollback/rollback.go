@@ -87,10 +87,8 @@ func (rb *Rollback) Clear(ctx context.Context) (lost []job.Rank, _ error) {
 			return rb.lost.ranks, err
 		}
 	}
-	if rb.cfg.Undo != nil {
-		if err := rb.cfg.Undo(ctx); err != nil {
-			return rb.lost.ranks, err
-		}
+	if err := rb.undoFiles(ctx); err != nil {
+		return rb.lost.ranks, err
 	}
 	if err := errors.Join(rb.endStrangers(ctx), rb.forgetEnded(ctx)); err != nil {
 		return rb.lost.ranks, err

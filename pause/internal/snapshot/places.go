@@ -93,6 +93,9 @@ func (pc *podCapture) notePlaces(root string, places map[string]bool) error {
 		case unix.S_IFDIR, unix.S_IFIFO, unix.S_IFSOCK:
 		case unix.S_IFREG:
 			at.Object = pc.byKey[key]
+			if at.Object != 0 && pc.snap.Objects[at.Object-1].Kind == image.ObjectShm { // every restore rewrites it
+				at.Times = &[2]int64{st.Atim.Nano(), st.Mtim.Nano()}
+			}
 			if size := st.Blocks * 512; !at.Stored() && at.Times == nil && !leased[key] && size <= left {
 				left -= size
 				at.Object = pc.add(key, image.Object{Kind: image.ObjectSpare, Name: path, Size: st.Size, Mode: st.Mode & 0o7777})
