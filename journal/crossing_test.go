@@ -258,3 +258,18 @@ func TestInputUpdatedInScratchSpace(t *testing.T) {
 	r.ok(os.WriteFile(staged, []byte("new"), 0))
 	r.backAgain("a", scratch, want)
 }
+
+func TestRepeatedRemovalLeavesNoLink(t *testing.T) {
+	r := newRig(t)
+	r.create("input", "data")
+	r.begin(1)
+	want := snapshot(t, r.dir)
+	for _, claim := range []string{"a", "b"} {
+		r.link("input", "copy")
+		r.unlink("input")
+		if f, err := vfs.Look(unix.AT_FDCWD, r.at("copy").Name); err != nil || !f.Last() {
+			t.Errorf("before rollback %s the program sees %d names: %v", claim, f.Stat.Nlink, err)
+		}
+		r.silently(1, claim, want)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -24,7 +25,7 @@ func following(t *testing.T, other string) (own, there *rig) {
 	return own, &rig{t, other, own.j}
 }
 
-// silentlyBelow is silently for a followed directory. Those keep their times, as others work there, too.
+// silentlyBelow is silently for a followed directory. Those may keep their times, as others work there, too.
 func (r *rig) silentlyBelow(e uint64, claim string, want map[string]string) {
 	r.Helper()
 	if notes := r.back(e, claim); len(notes) > 0 {
@@ -199,6 +200,38 @@ func TestDirectoryWithTwoPaths(t *testing.T) {
 		table, _ := os.ReadFile(a.at("table").Name)
 		if _, err := os.Stat(a.at("done").Name); !vfs.Absent(err) || len(notes) > 0 || string(log) != "old" || string(table) != noise(4000) {
 			t.Errorf("first by %s: log %q, notes %q, directory: %v", a.dir, log, notes, err)
+		}
+	}
+}
+
+func TestTimeOfFollowedDirectory(t *testing.T) {
+	_, r := following(t, t.TempDir())
+	old := time.Unix(1e9, 0)
+	restored := map[string]bool{"own": true, "recreated": true, "added": false, "removed": false, "replaced": false}
+	for dir := range restored {
+		r.mkdir(dir)
+		r.create(dir+"/empty", "")
+		r.create(dir+"/data", "old")
+		r.ok(os.Chtimes(r.at(dir).Name, old, old))
+	}
+	r.begin(1)
+	for _, claim := range []string{"a", "b"} {
+		for dir := range restored {
+			r.unlink(dir + "/empty")
+		}
+		r.create("own/new", "new")
+		r.unlink("recreated/data")
+		r.ok(r.j.Unlink(r.at("recreated"), unix.AT_REMOVEDIR))
+		if claim == "a" { // somebody else
+			r.ok(os.WriteFile(r.at("added/theirs").Name, nil, 0o644))
+			r.ok(os.Rename(r.at("removed/data").Name, r.at("replaced/data").Name))
+		}
+		r.back(1, claim)
+		for dir, want := range restored {
+			st, err := os.Stat(r.at(dir).Name)
+			if r.ok(err); st.ModTime().Equal(old) != want {
+				t.Errorf("rollback %s: %s has the time %v", claim, dir, st.ModTime())
+			}
 		}
 	}
 }

@@ -232,7 +232,12 @@ func (e *epoch) noteFile(s *spot) error {
 			return err
 		}
 	}
+	sum := e.v.store.SumEntries(&s.Entry, f)
 	first, err := e.store.Table.Put(key, a.String())
+	if first && sum != "" {
+		e.v.store.Space.Added.Add(0, 1)
+		_, _ = e.store.Table.Put(store.Record(store.Samples, f.ID), sum) // else playback leaves the directory's time
+	}
 	if first {
 		e.v.store.Space.Added.Add(0, e.v.recordCost())
 		e.forgetParts(f.ID) // it may have been outside until now
@@ -279,8 +284,9 @@ func (p *preparation) keepRemoved(s *spot, moves bool) error {
 	case !f.Last():
 		// Of two nodes that remove its names at once, one is the second. On NFS a name may be a silly one. Playback does not
 		// search followed trees.
-		first := e.put(s, store.Record(store.Unlinked, f.ID), "-")
-		mayRemain := (first || p.v.store.Alone) && !p.v.store.Remote && !s.followed && int(f.Stat.Nlink)-p.v.store.Holds(f.ID) > 1
+		e.put(s, store.Record(store.Unlinked, f.ID), "-")
+		first := !p.v.store.Remote && (p.v.store.Alone || e.store.Contention().MarkRemoval(string(f.ID)))
+		mayRemain := first && !s.followed && int(f.Stat.Nlink)-p.v.store.Holds(f.ID) > 1
 		if e.store.CanBeMade(f) || mayRemain && copyInsteadOfLink(e, s) {
 			return nil
 		}

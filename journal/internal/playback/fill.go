@@ -152,16 +152,21 @@ func (p *player) restoreMode(d vfs.Dir, name string, _ vfs.ID, a store.Attribute
 	return p.disk.Chmod(d.FD, name, a.Mode&0o7777)
 }
 
-func (p *player) restoreTime(d vfs.Dir, name string, _ vfs.ID, a store.Attributes) error {
+func (p *player) restoreTime(d vfs.Dir, name string, id vfs.ID, a store.Attributes) error {
 	var st unix.Stat_t
 	if err := unix.Fstatat(d.FD, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil || st.Mtim == a.Mtime {
 		return err
 	}
-	if a.Is(unix.S_IFDIR) && !p.e.Volume.InRoots(path.Join(d.Path, name)) { // others work there, too
+	shared := a.Is(unix.S_IFDIR) && !p.e.Volume.InRoots(path.Join(d.Path, name)) // others work there, too
+	if shared && !p.index.HasOldEntries(d, name, id) {
 		return nil
 	}
 	return p.disk.Do("utimes", func() error {
-		return unix.UtimesNanoAt(d.FD, name, []unix.Timespec{{Nsec: unix.UTIME_OMIT}, a.Mtime}, unix.AT_SYMLINK_NOFOLLOW)
+		err := unix.UtimesNanoAt(d.FD, name, []unix.Timespec{{Nsec: unix.UTIME_OMIT}, a.Mtime}, unix.AT_SYMLINK_NOFOLLOW)
+		if err == nil && shared && !p.index.HasOldEntries(d, name, id) { // somebody has changed it meanwhile
+			return unix.UtimesNanoAt(d.FD, name, nil, unix.AT_SYMLINK_NOFOLLOW)
+		}
+		return err
 	})
 }
 

@@ -29,6 +29,9 @@ func (e *Epoch) passRecords(id, now vfs.ID) error {
 		if err := e.Note(Record(again, id), string(now)); err != nil {
 			return err
 		}
+		if a, err := e.Attributes(id); err == nil && a.Is(unix.S_IFDIR) {
+			kinds = append(kinds, Samples)
+		}
 		kinds = append(kinds, Names, Tops, xattrs, Contents, Blocks, Made, Chmods, Inodes)
 	}
 	for _, kind := range kinds {

@@ -48,7 +48,7 @@ const (
 
 	Tops     = "tops"     // ID: the path of a directory whose parent has no record
 	Losses   = "losses"   // ID: a text for people: what could not be kept
-	Samples  = "samples"  // ID: checksums of parts of a file that was too large to be copied
+	Samples  = "samples"  // ID: checksums of parts of a file that was too large to be copied, or of a directory's entries
 	again    = "again"    // ID: the ID of the file that was made in its place
 	Holdings = "holdings" // ID: how the job had the file open for writing at the epoch
 	Shared   = "shared"   // ID: the path of a file that somebody else has written to, too
