@@ -19,7 +19,8 @@ func findApart(root string, epoch *fileid.Record, now []fileid.Mount) (apart fil
 			old, known := was[string(m.Point)]
 			return known && m.Dev == dev && is[string(m.Point)] == dev && old != f.Dev && string(m.Point) != string(f.Place)
 		}
-		if mounted && slices.ContainsFunc(now, differs) {
+		listed := func(m fileid.Mount) bool { return m.Dev == f.Dev } // not so on btrfs, whose subvolumes have numbers of their own
+		if mounted && slices.ContainsFunc(epoch.Mounts, listed) && slices.ContainsFunc(now, differs) {
 			if id := findMount(root, f); id != 0 {
 				apart = append(apart, id)
 			}
