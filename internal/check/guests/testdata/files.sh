@@ -36,3 +36,18 @@ for way in "" quiet; do
 	wait $lam
 	[ "$(echo *)" = "at$(lines) log state" ]
 done
+
+# A recreated file keeps its identity.
+mkdir -p "$top/identity/job" && cd "$top/identity/job"
+reach() { until [ -e "$1" ]; do kill -0 "$lam" && sleep 0.05 || exit 1; done; }
+# shellcheck disable=SC2016 # for the job's shell
+lam proc run --pid-file ../pid sh -ec ': >empty; was=$(stat -c %d:%i:%z empty); : >first; until [ -e ../a ]; do :; done
+	now=$(stat -c %d:%i:%z empty); rm empty; : >second; until [ -e ../b ]; do :; done; [ "$now" = "$was" ]' &
+lam=$!
+reach first
+lam proc checkpoint --pid "$(cat ../pid)" --out ../image
+touch ../a
+reach second
+lam proc rollback --pid "$(cat ../pid)" ../image
+touch ../b
+wait $lam
