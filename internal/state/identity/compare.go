@@ -27,7 +27,7 @@ type Restored struct {
 type Result struct {
 	Table  *fileid.Table
 	Needed bool // without the table, the job could notice the restore
-	// Renumbered names the scratch files and open files that have another identity.
+	// Renumbered names the job's files that have another identity. Those of the journal share one entry, as it lists no paths.
 	Renumbered []string
 }
 
@@ -63,6 +63,9 @@ func (r Restored) Compare() (Result, error) {
 	}
 	for _, dev := range slices.Sorted(maps.Keys(r.Played)) {
 		c.changes.Played = append(c.changes.Played, r.Played[dev]...)
+	}
+	if slices.ContainsFunc(c.changes.Played, func(p fileid.Change) bool { return p.Was.ID != p.Now.ID }) {
+		c.result.Renumbered = append(c.result.Renumbered, "files that the job removed after its checkpoint")
 	}
 	c.matchDevices(now.Record.Mounts)
 	c.result.Needed = c.result.Needed || record.Table != nil || slices.ContainsFunc(c.changes.Played, fileid.Change.Visible)
