@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/netip"
 	"os"
-	"slices"
 	"sync"
 
 	"github.com/rs/zerolog"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
@@ -279,52 +277,6 @@ func (h *Hosted) refuseTooMany(set *Set) {
 	}
 	if _, limit := freeFDs(os.Getpid()); len(set.ends) > limit/2 && limit > 0 {
 		set.ends[0].refuse(fmt.Sprintf("%d sockets on one node need a hard limit of twice as many open files (ulimit -Hn), not %d", len(set.ends), limit), false)
-	}
-}
-
-// wantsGuard returns a function that says whether a connection with these slots gets a guard. h may be nil.
-func (h *Hosted) wantsGuard() func(slots []Slot) bool {
-	known := map[int]bool{}
-	return func(slots []Slot) bool {
-		return h == nil || slices.ContainsFunc(slots, func(s Slot) bool {
-			if _, ok := known[s.PID]; !ok {
-				known[s.PID] = h.only(s.PID)
-			}
-			return known[s.PID]
-		})
-	}
-}
-
-// locate finds the descriptors of the connections that have got a guard since the last freeze. h may be nil.
-func (h *Hosted) locate() {
-	if h == nil {
-		return
-	}
-	wanted := map[string]*promotion{}
-	h.guarded(func(_ uint64, p *promotion) {
-		if p.slots == nil {
-			wanted[p.link] = p
-		}
-	})
-	if len(wanted) == 0 {
-		return
-	}
-	found := map[*promotion][]Slot{}
-	for _, pid := range h.processes() {
-		if !h.only(pid) {
-			continue
-		}
-		fds, _ := procfs.FDs(pid) // none: it has ended
-		for _, fd := range fds {
-			if link, err := os.Readlink(procfs.FDPath(pid, fd)); err == nil && wanted[link] != nil {
-				found[wanted[link]] = append(found[wanted[link]], Slot{PID: pid, FD: fd})
-			}
-		}
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for p, slots := range found {
-		p.slots = slots
 	}
 }
 
