@@ -35,6 +35,10 @@ const (
 	FabricRDMA   = "rdma"   // lampause's libfabric provider, over verbs
 	FabricSocket = "socket" // the same over TCP
 
+	NetworkAuto = "auto" // the cluster chooses
+	NetworkHost = "host" // the hosts' own network
+	NetworkTap  = "tap"  // network namespaces, and a switch in user space
+
 	SignalNone = "none" // no signal takes a checkpoint
 )
 
@@ -114,8 +118,9 @@ type Spec struct {
 
 	PromoteMPIOnly bool `json:"promote_mpi_only,omitempty"` // with Promote: only those between processes that have loaded an MPI library
 
-	// HostAddresses are set by a cluster whose pods have no network namespaces, and are in the hosts' network. Each pod
-	// keeps the address of its first host.
+	Network string `json:"network,omitempty"` // Network*; empty = NetworkAuto, which a cluster that has both replaces by its choice
+
+	// HostAddresses are set by the cluster for a job in the hosts' network. Each pod keeps the address of its first host.
 	HostAddresses []netip.Addr `json:"host_addresses,omitempty"`
 
 	Fabric string `json:"fabric,omitempty"` // Fabric*; empty = the MPI's own TCP
@@ -245,6 +250,7 @@ func (s *Spec) Validate() error {
 		{"launcher", s.Launcher, []string{"", LauncherOpenMPI, LauncherHydra, LauncherNone}},
 		{"checkpoint signal", s.CkptSignal, append(CkptSignals(), "")},
 		{"fabric", s.Fabric, []string{"", FabricRDMA, FabricSocket}},
+		{"network", s.Network, []string{"", NetworkAuto, NetworkHost, NetworkTap}},
 		{"class", s.Class, []string{"", ClassLow, ClassNormal, ClassUrgent}},
 		{"map-by", s.MapBy, []string{MapByBlock, MapByNode}},
 		{"rank-by", s.RankBy, []string{"", MapByBlock, MapByNode}},

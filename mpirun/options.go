@@ -63,6 +63,7 @@ type options struct {
 	crashRetries int
 	class        string // "": normal
 	preflight    bool
+	network      string // "": job.NetworkAuto
 	promote      string // promoteAuto, promoteAll or promoteOff
 	fabric       string // "": none
 
@@ -213,7 +214,10 @@ func lamOptions() []option {
 			o.libraryDir = v
 			return nil
 		})},
-		{names: []string{"promotion"}, values: []string{"auto|all|off"}, env: "LAM_PROMOTION", help: "on a tap network, move connections between nodes to the hosts' own TCP: those of MPI processes, all, or none; see below (default auto)", set: one(func(o *options, v string) error {
+		{names: []string{"network"}, values: []string{"auto|host|tap"}, env: "LAM_NETWORK", help: "between nodes, use the hosts' own network or a switch in user space; see below (default auto)", set: one(func(o *options, v string) error {
+			return word(&o.network, v, job.NetworkAuto, job.NetworkHost, job.NetworkTap)
+		})},
+		{names: []string{"promotion"}, values: []string{"auto|all|off"}, env: "LAM_PROMOTION", help: "move connections from the switch to the hosts' own TCP: those of MPI processes, all, or none. With all or off, --network auto means tap (default auto)", set: one(func(o *options, v string) error {
 			return word(&o.promote, v, promoteAuto, promoteAll, promoteOff)
 		})},
 		{names: []string{"promote"}, help: "the same as --promotion all", set: flag(func(o *options) { o.promote = promoteAll })},

@@ -21,7 +21,7 @@ func TestJobKeepsItsNetwork(t *testing.T) {
 	for _, c := range []struct{ first, later, want string }{
 		{"host", "host", "10.0.0.1"},
 		{"host", "tap", "10.0.0.1"},
-		{"host", "vxlan", "began without network namespaces"},
+		{"host", "vxlan", "began in the hosts' network"},
 		{"tap", "host", "began with network namespaces"},
 	} {
 		p := playOn(t, c.first, "10.0.0.")
@@ -45,6 +45,34 @@ func TestHostNetworkNeedsAddresses(t *testing.T) {
 	for _, address := range []string{"127.0.0.", "fd00::"} {
 		if refusal := playOn(t, "host", address).try(Command{Submit: &Submit{Spec: testSpec(args{"n": "2"})}}); refusal == nil || refusal.Exit != job.ExitConfig {
 			t.Errorf("nodes at %s: %v", address, refusal)
+		}
+	}
+}
+
+// The command alone decides. Those of releases name no network, and replay to that of the nodes.
+func TestSubmitNamesNetwork(t *testing.T) {
+	for _, c := range []struct{ nodes, asked, want string }{
+		{"tap", "", "own"},
+		{"tap", "auto", "own"},
+		{"tap", "tap", "own"},
+		{"tap", "host", "host"},
+		{"host", "", "host"},
+		{"host", "host", "host"},
+		{"host", "tap", "refused"},
+		{"vxlan", "auto", "own"},
+		{"vxlan", "host", "refused"},
+		{"vxlan", "tap", "refused"},
+		{"tap", "vxlan", "refused"},
+	} {
+		p, spec, got := playOn(t, c.nodes, "10.0.0."), testSpec(args{"n": "4"}), "own"
+		spec.Network = c.asked
+		if p.try(Command{Submit: &Submit{Spec: spec}}) != nil {
+			got = "refused"
+		} else if p.st.Jobs[1].Spec.InHostNetwork() {
+			got = "host"
+		}
+		if got != c.want {
+			t.Errorf("%q on %s: %s, want %s", c.asked, c.nodes, got, c.want)
 		}
 	}
 }

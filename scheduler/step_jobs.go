@@ -25,7 +25,7 @@ func (t *txn) submit(c *Submit) *apierror.Error {
 	if r != nil {
 		return r
 	}
-	if spec.HostAddresses, r = hostAddresses(t.s, pods); r != nil {
+	if spec.HostAddresses, r = hostAddresses(t.s, &spec, pods); r != nil {
 		return r
 	}
 	spec.Promote = spec.Promote && !spec.InHostNetwork()

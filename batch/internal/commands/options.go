@@ -25,13 +25,13 @@ type options struct {
 	quiet            bool
 	system           system.Settings
 	signals          []string
-	stdio            string     // name of the socket that our standard streams come from
-	spares           int        // of srun on several nodes
-	ports            string     // likewise: the range from which its clusters take their ports
-	promotion        promotion  // likewise
-	fabric           fabric     // likewise
-	mpiLibrary       mpiLibrary // likewise
-	passWarning      bool       // as in script.Script
+	stdio            string       // name of the socket that our standard streams come from
+	spares           int          // of srun on several nodes
+	ports            string       // likewise: the range from which its clusters take their ports
+	network          networkFlags // likewise
+	fabric           fabric       // likewise
+	mpiLibrary       mpiLibrary   // likewise
+	passWarning      bool         // as in script.Script
 
 	given  func(flag string) bool // on the command line, or preset
 	flags  *pflag.FlagSet         // of a whole script
@@ -123,7 +123,7 @@ func (o *options) scriptFlags() *pflag.FlagSet {
 	_ = f.MarkHidden("lam-name") // the flag exists
 	f.IntVar(&o.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
 	f.StringVar(&o.ports, "lam-ports", cmdline.SharedPorts, "on several nodes, the job takes four free TCP and UDP ports from `FIRST-LAST`")
-	o.promotion.addTo(f)
+	o.network.addTo(f)
 	o.fabric.addTo(f)
 	o.mpiLibrary.addTo(f)
 	f.BoolVar(&o.passWarning, "lam-pass-warning", false, "pass on the signal that sbatch --signal sends before the time limit")
@@ -166,9 +166,7 @@ func (o *options) mpirunFlags() []string {
 	if o.files != "" {
 		flags = append(flags, "--files="+string(o.files))
 	}
-	if o.promotion != "" {
-		flags = append(flags, "--promotion="+string(o.promotion))
-	}
+	flags = append(flags, o.network.mpirunFlags()...)
 	if o.fabric != "" {
 		flags = append(flags, "--fabric="+string(o.fabric))
 	}
