@@ -379,5 +379,11 @@ type TCPEnd struct {
 	Pending    bool   `json:"pending,omitempty"`   // the other end waits in a listener's queue; only in images of a process tree
 	Reset      bool   `json:"reset,omitempty"`     // the peer's reset was received and not reported yet; likewise
 	Congestion string `json:"congestion,omitempty"`
+
+	// A connection in the hosts' network has the pods' primary addresses in Local and Remote. These are the addresses
+	// that the program sees, where they differ.
+	LocalAlias  string `json:"local_alias,omitempty"`
+	RemoteAlias string `json:"remote_alias,omitempty"`
+
 	SocketOptions
 }

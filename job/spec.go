@@ -122,6 +122,8 @@ type Spec struct {
 
 	// HostAddresses are set by the cluster for a job in the hosts' network. Each pod keeps the address of its first host.
 	HostAddresses []netip.Addr `json:"host_addresses,omitempty"`
+	// FirstHosts are set by the cluster, by pod. Inside the job all their addresses lead to the pods, wherever those move.
+	FirstHosts []NodeAddresses `json:"first_hosts,omitempty"`
 
 	Fabric string `json:"fabric,omitempty"` // Fabric*; empty = the MPI's own TCP
 

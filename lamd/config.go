@@ -11,6 +11,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rs/zerolog"
+
+	"github.com/lampause/lampause/internal/netnames"
 	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"
@@ -20,7 +23,6 @@ import (
 	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/membership"
 	"github.com/lampause/lampause/scheduler"
-	"github.com/rs/zerolog"
 )
 
 // Config is what a daemon is started with. It is read-only after New.
@@ -157,6 +159,7 @@ func joinOf(c Config, machine *job.Machine, last job.ID) scheduler.Join {
 		Node: c.Node, Addr: c.Addr.String(), Boot: c.Boot, Session: c.Session, Role: role, Slots: c.Slots, Apart: c.Network.apart(),
 		Machine: machine, LastJob: last, Network: string(c.Network.settle()), Builds: rand.Uint64N(1 << 40),
 		Fresh: c.since != scheduler.Position{}, Unsettled: c.unsettled.List(),
+		Addresses: &job.NodeAddresses{Interfaces: netnames.Interfaces(), Services: netnames.Services()},
 	}
 }
 

@@ -63,7 +63,8 @@ type Join struct {
 	Slots   int        `json:"slots"`
 	Apart   bool       `json:"apart,omitempty"` // see Node.Apart
 
-	Machine *job.Machine `json:"machine,omitempty"` // nil from an older lamd
+	Machine   *job.Machine       `json:"machine,omitempty"`   // nil from an older lamd
+	Addresses *job.NodeAddresses `json:"addresses,omitempty"` // likewise
 
 	// LastJob is the highest job number in the node's image store. A fresh log that starts with old images
 	// must not reuse it.

@@ -67,6 +67,8 @@ type Node struct {
 	Machine *job.Machine `json:"machine,omitempty"` // what it offers to programs; nil = not known
 	Network string       `json:"network,omitempty"` // kind of the links of its pods; "" = not known
 	Apart   bool         `json:"apart,omitempty"`   // pods of one job there do not reach each other
+
+	Addresses *job.NodeAddresses `json:"addresses,omitempty"` // nil = not known
 }
 
 // NodeRef names one life of a node.

@@ -30,7 +30,7 @@ func (t *txn) join(c *Join) *apierror.Error {
 		}
 	}
 	n := Node{ID: c.Node, Addr: c.Addr, Boot: c.Boot, Session: c.Session, Role: c.Role, Slots: c.Slots, State: Alive, Machine: c.Machine, Network: c.Network, Apart: c.Apart}
-	if n.Role == "" {
+	if n.Addresses = c.Addresses; n.Role == "" {
 		n.Role = Compute
 	}
 	if known && (old.State != Left || !c.Fresh) { // otherwise a node could never leave for good

@@ -27,6 +27,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/netnames"
 )
 
 // Op is a kind of call.
@@ -67,10 +68,9 @@ type Reply struct {
 
 // Pod is what pod-init knows of the network from its start.
 type Pod struct {
-	Self   netip.Addr
-	All    []netip.Addr // of the job's pods
-	Suffix string       // of lampause's abstract sockets in this pod
-	Guards bool         // the connections of MPI processes may get guards
+	netnames.Table
+	Suffix string // of lampause's abstract sockets in this pod
+	Guards bool   // the connections of MPI processes may get guards
 }
 
 // LoadsMPI reports whether a process has loaded the library of MPICH or Open MPI, or of an MPI that names its files like

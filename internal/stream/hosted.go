@@ -20,6 +20,7 @@ import (
 // another port. Every connection within the job is promoted from its start. Safe for concurrent use.
 type Hosted struct {
 	*promotions // whose mu guards below
+	portTable
 
 	self      netip.Addr // of the pod
 	processes func() []int
@@ -28,9 +29,6 @@ type Hosted struct {
 	guardMost int
 
 	host      netip.Addr          // for which self stands
-	ports     map[uint64]*port    // by cookie
-	byPort    map[uint16][]*port  // by the virtual port
-	served    map[uint16]bool     // virtual ports at which the pod has ever listened
 	dialed    map[flow]*dialing   // by the real addresses
 	flows     map[flow]bool       // virtual addresses that connections have, or have had lately
 	datagrams map[uint64]struct{} // UDP sockets that have addressed other pods
@@ -67,8 +65,8 @@ func (s *Streams) OnHost(self netip.Addr, hosts Hosts, processes func() []int, g
 	_, limit := freeFDs(os.Getpid())
 	h := &Hosted{
 		promotions: o.promoted, self: self, processes: processes, guardMost: limit / 4, sweepAt: sweepLeast,
-		ports: map[uint64]*port{}, byPort: map[uint16][]*port{}, served: map[uint16]bool{},
-		dialed: map[flow]*dialing{}, flows: map[flow]bool{}, datagrams: map[uint64]struct{}{},
+		portTable: newPortTable(self),
+		dialed:    map[flow]*dialing{}, flows: map[flow]bool{}, datagrams: map[uint64]struct{}{},
 	}
 	client, server, err := loopbackPair(s.sys)
 	if err != nil {
@@ -118,10 +116,7 @@ func (h *Hosted) Connect(fd int, to, at netip.AddrPort, deep, guarded bool) erro
 	if err != nil {
 		return err
 	}
-	from := h.virtual(cookie, local)
-	for h.flows[flow{from, to}] { // a restored connection has kept that port
-		from = nextPort(from)
-	}
+	from := h.source(cookie, local, to)
 	d := &dialing{Caller: Caller{From: from, To: to, Deep: deep && h.deep}, cookie: cookie}
 	p, err := h.enter(fd, flow{from, to}, flow{local, at}, d.Deep, h.syn)
 	if err != nil {

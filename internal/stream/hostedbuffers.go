@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
@@ -15,7 +14,7 @@ import (
 // enter bounds the buffers of a new connection, so that their bytes fit a second time, and records it.
 func (h *Hosted) enter(fd int, virtual, actual flow, deep bool, sent uint32) (_ *promotion, err error) {
 	m := &move{end: &end{sys: h.sys}, host: fd}
-	m.tcp = image.TCPEnd{Local: virtual.local.String(), Remote: virtual.remote.String()}
+	m.tcp, virtual = h.nameEnd(virtual)
 	m.tcp.Options = map[string]int{}
 	for name, option := range map[string][2]int{
 		optSndBuf: {unix.SOL_SOCKET, unix.SO_SNDBUF}, optRcvBuf: {unix.SOL_SOCKET, unix.SO_RCVBUF}, optNotSent: {unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT},

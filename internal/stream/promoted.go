@@ -149,6 +149,7 @@ func (p *promotion) describe(t *image.TCPEnd) {
 		return
 	}
 	w := &p.was
+	t.LocalAlias, t.RemoteAlias = w.LocalAlias, w.RemoteAlias
 	t.MSS, t.MaxWindow, t.SndWScale, t.RcvWScale = w.MSS, w.MaxWindow, w.SndWScale, w.RcvWScale
 	t.SACK, t.Timestamps, t.Congestion, t.Family = w.SACK, w.Timestamps, w.Congestion, w.Family
 	t.Options = maps.Clone(t.Options)

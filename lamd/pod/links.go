@@ -50,7 +50,7 @@ func makeLink(s *supervisor, self job.PodAddress, out *os.File) (err error) {
 	}
 	s.onHost, err = hostnet.New(hostnet.Config{
 		Self: self, Book: spec.Book, Carry: carry, Servers: servers, Private: remote.Port, First: spec.Incarnation == 1 || spec.StartsAgain,
-		Guards: guards(&spec.Spec), Warn: func(text string) { s.events.Warn(text) }, Log: s.log,
+		Hosts: spec.Spec.FirstHosts, Guards: guards(&spec.Spec), Warn: func(text string) { s.events.Warn(text) }, Log: s.log,
 	})
 	if err == nil {
 		s.link = s.onHost

@@ -141,7 +141,7 @@ func (c *socketCall) decodeAddressed(pointer uint64, size int) func() {
 	if !at.IsValid() {
 		return nil
 	}
-	protocol, ofPod := c.identify(), slices.Contains(c.network.All, at.Addr())
+	protocol, ofPod := c.identify(), c.network.Has(at.Addr())
 	q := netcall.Request{Addr: at}
 	switch {
 	case protocol != "TCP" && protocol != "UDP", family != c.family && protocol == "TCP":

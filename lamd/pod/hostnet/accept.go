@@ -95,7 +95,7 @@ func (n *Network) check(ctx context.Context, a *arrival) {
 			continue
 		}
 		said, _ := n.ask(ctx, pod, question{From: a.from, To: a.to}) // else a recovery discards it
-		if c := said.Caller; c != nil && (c.To.Addr() == self.IP || pod.IP == self.IP) {
+		if c := said.Caller; c != nil && (n.pod.PodOf(c.To.Addr()) == self.IP || pod.IP == self.IP) {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			// One that was reset has given its addresses up, maybe to that of the pod.

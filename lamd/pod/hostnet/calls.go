@@ -101,8 +101,8 @@ func (c *call) make(ctx context.Context) (reply netcall.Reply, err error) {
 	if err != nil {
 		return reply, err
 	}
-	pod := self
-	if i := slices.IndexFunc(book, func(a job.PodAddress) bool { return a.IP == c.Addr.Addr() }); i >= 0 {
+	pod, primary := self, c.pod.PodOf(c.Addr.Addr())
+	if i := slices.IndexFunc(book, func(a job.PodAddress) bool { return a.IP == primary }); i >= 0 {
 		pod = book[i]
 	}
 	switch tcp := kind == unix.SOCK_STREAM; {

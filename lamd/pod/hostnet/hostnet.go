@@ -27,8 +27,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/internal/netnames"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"
@@ -39,6 +39,7 @@ import (
 type Config struct {
 	Self    job.PodAddress
 	Book    []job.PodAddress
+	Hosts   []job.NodeAddresses // job.Spec.FirstHosts
 	Carry   frames.Config
 	Servers []netip.AddrPort // that are known by this pod's name, and stay where they are
 	Private uint16           // a port at which only the job itself is ever reached
@@ -81,17 +82,17 @@ func New(cfg Config) (*Network, error) {
 	}
 	n := &Network{
 		cfg: cfg, sys: kernel.New(nil), calls: ours, init: os.NewFile(uintptr(theirs), "calls"), made: make(chan *frames.Peers, 1), //nolint:gosec // a descriptor
-		pod:  netcall.Pod{Self: cfg.Self.IP, Suffix: "." + rand.Text(), Guards: cfg.Guards},
+		pod:  netcall.Pod{Table: netnames.NewTable(cfg.Self, cfg.Book, cfg.Hosts), Suffix: "." + rand.Text(), Guards: cfg.Guards},
 		self: cfg.Self, book: cfg.Book, lines: map[string]*line{}, waiting: map[uint64]*arrival{}, services: map[uint16]bool{},
-	}
-	for _, a := range cfg.Book {
-		n.pod.All = append(n.pod.All, a.IP)
 	}
 	return n, nil
 }
 
 // Keep gives the network its table of sockets.
-func (n *Network) Keep(sockets *stream.Hosted) { n.sockets = sockets }
+func (n *Network) Keep(sockets *stream.Hosted) {
+	n.sockets = sockets
+	sockets.UseNames(n.pod.Table)
+}
 
 // ForInit returns what pod-init needs.
 func (n *Network) ForInit() (*netcall.Pod, *os.File) { return &n.pod, n.init }
@@ -124,7 +125,7 @@ func (n *Network) Connect(link string) (err error) {
 	}
 	n.sockets.At(n.self.Host)
 	if n.cfg.First && n.self.Host == n.self.IP {
-		n.addServices(procfs.ListeningPorts())
+		n.addServices(netnames.Services())
 	}
 	if n.peers, err = frames.NewPeers(n.cfg.Carry, n.self, n.book, n.answer); err == nil {
 		n.made <- n.peers
