@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/stream"
 )
 
 const (
@@ -55,8 +54,6 @@ func withoutNetns(r Result) Result {
 	switch {
 	case kernel.CanListen() != nil && !kernel.InterceptsByPtrace():
 		r.Detail += ", and no calls can be intercepted to do without them"
-	case !stream.RoomOnHost():
-		r.Detail += ", and net.core.wmem_max or rmem_max is too small to do without them"
 	default:
 		return Result{
 			Check: r.Check, Status: Warn, Detail: r.Detail + ": jobs on several nodes use the hosts' own network",

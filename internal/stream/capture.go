@@ -217,7 +217,7 @@ func (e *end) captureRecv() error {
 			continue
 		}
 		e.tcp.Recv, e.tcp.RecvSeq, e.gotRecv = buf, start+uint32(n), true
-		return nil
+		return e.captureRelayed()
 	}
 	return errors.New("receive queue does not hold still")
 }
@@ -323,7 +323,7 @@ func (e *end) state() uint8 {
 func (set *Set) Marks() []Mark {
 	marks := make([]Mark, 0, len(set.ends))
 	for _, e := range set.ends {
-		if e.tcp.Remote == "" {
+		if e.tcp.Remote == "" || e.tcp.PeerGone {
 			continue
 		}
 		marks = append(marks, set.mark(e))

@@ -8,7 +8,6 @@ import (
 	"os"
 	"sync"
 
-	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
@@ -24,7 +23,7 @@ type Hosted struct {
 
 	self      netip.Addr // of the pod
 	processes func() []int
-	deep      bool   // this host permits deep connections
+	buffers   hostBuffers
 	syn       uint32 // what the kernel counts as sent by a client that has only connected
 	guardMost int
 
@@ -34,7 +33,7 @@ type Hosted struct {
 	datagrams map[uint64]struct{} // UDP sockets that have addressed other pods
 	sweepAt   int                 // the size of byCookie
 
-	meetings sync.Map // name -> chan int; see joinSelf
+	meetings sync.Map // name -> chan int; see join
 }
 
 // dialing is a connection that this pod has begun.
@@ -47,20 +46,16 @@ type dialing struct {
 // Caller is what a pod says of a connection that it has made.
 type Caller struct {
 	From, To netip.AddrPort // virtual
-	Deep     bool
 }
 
 // OnHost returns Streams for a pod with the address self, in the network of its host, and their table. processes lists
 // the pod's processes; only the connections of those that guarded accepts get guards. At must follow.
 //
-// Expected errors: kernel errors; one that names the sysctl that leaves too little room.
+// Expected errors: kernel errors.
 func (s *Streams) OnHost(self netip.Addr, hosts Hosts, processes func() []int, guarded func(pid int) bool) (*Streams, *Hosted, error) {
 	o, err := s.OverOnly(hosts, guarded)
 	if err != nil {
 		return nil, nil, err
-	}
-	if o.promoted.room == 0 {
-		return nil, nil, errors.New("stream: a job without network namespaces needs net.core.wmem_max and rmem_max of at least 212992; ask the administrator")
 	}
 	_, limit := freeFDs(os.Getpid())
 	h := &Hosted{
@@ -68,19 +63,16 @@ func (s *Streams) OnHost(self netip.Addr, hosts Hosts, processes func() []int, g
 		portTable: newPortTable(self),
 		dialed:    map[flow]*dialing{}, flows: map[flow]bool{}, datagrams: map[uint64]struct{}{},
 	}
-	client, server, err := loopbackPair(s.sys)
+	if h.buffers, err = readHostBuffers(s.sys); err != nil {
+		return nil, nil, fmt.Errorf("stream: limits of buffers: %w", err)
+	}
+	client, server, err := loopbackPair(s.sys, 0)
 	if err != nil {
 		return nil, nil, fmt.Errorf("stream: try a connection: %w", err)
 	}
 	h.syn, err = written(s.sys, client)
-	h.deep, h.hosted = permitsDeep(s.sys, server), h
+	h.hosted = h
 	return o, h, errors.Join(err, s.sys.Close(client), s.sys.Close(server))
-}
-
-// RoomOnHost reports whether this host permits the buffers that OnHost needs.
-func RoomOnHost() bool {
-	s, err := New(kernel.New(nil), -1, zerolog.Nop()).Over(nil)
-	return err == nil && s.promoted.room > 0
 }
 
 // onHost returns nil for a pod with a network of its own.
@@ -98,14 +90,11 @@ func (h *Hosted) At(host netip.Addr) {
 	h.host = host
 }
 
-// Deep reports whether this host permits connections with large buffers.
-func (h *Hosted) Deep() bool { return h.deep }
-
 // Connect begins a connection to the real address of a listener of the job, whose virtual address is to. guarded says whether
 // the function of that name accepts the caller.
 //
 // Expected errors: those of connect(2), with EINPROGRESS even if the socket blocks.
-func (h *Hosted) Connect(fd int, to, at netip.AddrPort, deep, guarded bool) error {
+func (h *Hosted) Connect(fd int, to, at netip.AddrPort, guarded bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	result := h.dial(fd, at)
@@ -117,8 +106,8 @@ func (h *Hosted) Connect(fd int, to, at netip.AddrPort, deep, guarded bool) erro
 		return err
 	}
 	from := h.source(cookie, local, to)
-	d := &dialing{Caller: Caller{From: from, To: to, Deep: deep && h.deep}, cookie: cookie}
-	p, err := h.enter(fd, flow{from, to}, flow{local, at}, d.Deep, h.syn)
+	d := &dialing{Caller: Caller{From: from, To: to}, cookie: cookie}
+	p, err := h.enter(fd, flow{from, to}, flow{local, at}, h.syn)
 	if err != nil {
 		return errors.Join(err, h.sys.Disconnect(fd))
 	}
@@ -189,7 +178,7 @@ func (h *Hosted) lookUp(f flow) (kernel.TCPFound, error) {
 func (h *Hosted) Accepted(fd int, from, to netip.AddrPort, c Caller, guarded bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	p, err := h.enter(fd, flow{c.To, c.From}, flow{to, from}, c.Deep, 0)
+	p, err := h.enter(fd, flow{c.To, c.From}, flow{to, from}, 0)
 	if err == nil && guarded {
 		_ = h.guard(p, fd) // as in Connect
 	}
@@ -230,16 +219,6 @@ func (h *Hosted) follow(set *Set) {
 	}
 	h.prune()
 	h.keepPorts(func(p *port) bool { return set.byCookie[p.cookie] != nil })
-}
-
-// refuseTooMany refuses a checkpoint whose connections a restore could not have open at once. h may be nil.
-func (h *Hosted) refuseTooMany(set *Set) {
-	if h == nil {
-		return
-	}
-	if _, limit := freeFDs(os.Getpid()); len(set.ends) > limit/2 && limit > 0 {
-		set.ends[0].refuse(fmt.Sprintf("%d sockets on one node need a hard limit of twice as many open files (ulimit -Hn), not %d", len(set.ends), limit), false)
-	}
 }
 
 // NoteDatagrams records that a UDP socket sends to another pod.

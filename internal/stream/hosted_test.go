@@ -27,7 +27,7 @@ type hostedPod struct {
 	fds     []int
 }
 
-func newHostedPod(t *testing.T, deep bool) *hostedPod {
+func newHostedPod(t *testing.T) *hostedPod {
 	p := &hostedPod{t: t}
 	lo, err := netlink.LinkByName("lo")
 	if formattest.Must(t, err); lo.Attrs().Flags&net.FlagUp == 0 { // that of the lab
@@ -36,7 +36,6 @@ func newHostedPod(t *testing.T, deep bool) *hostedPod {
 	p.streams, p.Hosted, err = New(kernel.New(nil), -1, zerolog.Nop()).OnHost(netip.MustParseAddr("192.0.2.1"), nil, func() []int { return nil }, func(int) bool { return false })
 	formattest.Must(t, err)
 	p.At(netip.MustParseAddr("127.0.0.1"))
-	p.deep = p.deep && deep
 	p.streams.listFDs = func(int) ([]int, error) { return p.fds, nil }
 	return p
 }
@@ -59,7 +58,7 @@ func (p *hostedPod) listen() (fd int, at netip.AddrPort) {
 func (p *hostedPod) dial(to netip.AddrPort) int {
 	fd := p.keep(p.sys.Socket(-1, unix.AF_INET))
 	at, _ := p.Resolve(to)
-	if err := p.Connect(fd, netip.AddrPortFrom(at.Addr(), to.Port()), at, p.deep, false); !errors.Is(err, unix.EINPROGRESS) {
+	if err := p.Connect(fd, netip.AddrPortFrom(at.Addr(), to.Port()), at, false); !errors.Is(err, unix.EINPROGRESS) {
 		formattest.Must(p.t, err)
 	}
 	return fd
@@ -89,7 +88,7 @@ func (p *hostedPod) checkpoint(name string) (*Record, error) {
 	formattest.Must(p.t, err)
 	rec, err := set.Record()
 	formattest.Must(p.t, err)
-	_, err = set.Settle(ctx, rec, peers[0], Settling{Name: name})
+	_, err = set.Settle(ctx, rec, peers[0], Settling{Name: name, Replace: p.replace})
 	return rec, errors.Join(err, rec.Trim(peers[0]))
 }
 
@@ -129,7 +128,7 @@ func (p *hostedPod) wantRead(what string, from, to int, want []byte) {
 func TestHostedBytesComeBack(t *testing.T) {
 	for seed := range byte(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			r, p := rand.NewChaCha8([32]byte{seed}), newHostedPod(t, seed%2 == 0)
+			r, p := rand.NewChaCha8([32]byte{seed}), newHostedPod(t)
 			listener, at := p.listen()
 			peer, written := map[int]int{}, map[int][]byte{}
 			for _, most := range []int{0, int(r.Uint64() % 100000), 8 << 20} {
@@ -142,7 +141,7 @@ func TestHostedBytesComeBack(t *testing.T) {
 			rec, again := p.checkpoint("2")
 			formattest.Must(t, err, again)
 
-			q := newHostedPod(t, seed%2 == 0)
+			q := newHostedPod(t)
 			back, err := q.streams.Restore(t.Context(), rec, nil, 2)
 			formattest.Must(t, err)
 			defer back.Close() //nolint:errcheck // the test is over
@@ -170,7 +169,7 @@ func TestHostedBytesComeBack(t *testing.T) {
 
 // A client that has sent its message and closed is in no record until it is accepted.
 func TestHostedQueuePostponesCheckpoint(t *testing.T) {
-	p := newHostedPod(t, true)
+	p := newHostedPod(t)
 	listener, at := p.listen()
 	client := p.dial(at)
 	p.write(client, rand.NewChaCha8([32]byte{}), 10)

@@ -1,120 +1,95 @@
 package stream
 
 import (
-	"context"
 	"errors"
-	"net/netip"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
-// enter bounds the buffers of a new connection, so that their bytes fit a second time, and records it.
-func (h *Hosted) enter(fd int, virtual, actual flow, deep bool, sent uint32) (_ *promotion, err error) {
-	m := &move{end: &end{sys: h.sys}, host: fd}
-	m.tcp, virtual = h.nameEnd(virtual)
-	m.tcp.Options = map[string]int{}
-	for name, option := range map[string][2]int{
-		optSndBuf: {unix.SOL_SOCKET, unix.SO_SNDBUF}, optRcvBuf: {unix.SOL_SOCKET, unix.SO_RCVBUF}, optNotSent: {unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT},
-	} {
-		if m.tcp.Options[name], err = h.sys.SockInt(fd, option[0], option[1]); err != nil {
-			return nil, err
-		}
+// hostBuffers are the limits of a host's send buffers. The connections of a Hosted pod have the buffers that the kernel or
+// the program gives them. Only TCP_NOTSENT_LOWAT keeps a quarter of the largest send buffer free, as bytes may take more
+// room when they are written again.
+type hostBuffers struct {
+	sys      *kernel.Sys
+	sendMost int            // that SO_SNDBUF gives
+	ours     map[string]int // promotion.ours of all connections; never changed
+}
+
+func readHostBuffers(sys *kernel.Sys) (hostBuffers, error) {
+	tuned, err := readBufferLimit("tcp_wmem")
+	if err != nil { // a container may hide it
+		tuned = 4 << 20
 	}
-	m.tcp.Family, err = h.sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN)
+	most, err := permitted(sys, -1, unix.AF_INET, unix.SO_SNDBUF, maxQueue)
+	return hostBuffers{sys: sys, sendMost: most, ours: map[string]int{optNotSent: tuned / 4 * 3}}, err
+}
+
+// limitUnsent sets TCP_NOTSENT_LOWAT, unless the program has set it to lowat.
+func (b hostBuffers) limitUnsent(fd int, p *promotion, lowat int) error {
+	if lowat != 0 && lowat != b.ours[optNotSent] { // ours stays after a failed connect
+		return nil
+	}
+	p.ours = b.ours
+	return b.sys.SetSockInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, b.ours[optNotSent])
+}
+
+// newPromotion returns the state of a connection of a Hosted pod that has the names of was.
+func newPromotion(was image.TCPEnd, virtual flow) *promotion {
+	was.Send, was.Recv, was.SocketOptions = nil, nil, image.SocketOptions{}
+	return &promotion{was: was, local: virtual.local, remote: virtual.remote, place: -1, guard: -1}
+}
+
+// enter records a new connection.
+func (h *Hosted) enter(fd int, virtual, actual flow, sent uint32) (*promotion, error) {
+	family, err := h.sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN)
+	lowat, lowatErr := h.sys.SockInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT)
 	cookie, cookieErr := h.sys.SockCookie(fd)
-	if err := errors.Join(err, cookieErr); err != nil {
+	p := newPromotion(h.nameEnd(virtual))
+	p.was.Family, p.actual, p.sent = family, actual, sent
+	if err := errors.Join(err, lowatErr, cookieErr, h.buffers.limitUnsent(fd, p, lowat)); err != nil {
 		return nil, err
 	}
-	m.to = &promotion{
-		was: m.tcp, local: virtual.local, remote: virtual.remote, actual: actual, room: h.room, ours: bounded(h.room), sent: sent, place: -1, guard: -1,
-	}
-	if deep {
-		err = m.deepen(h.promotions)
-	} else {
-		err = boundBuffers(h.sys, fd, h.room)
-	}
-	if err == nil {
-		h.add(cookie, m.to)
-	}
-	return m.to, err
+	h.add(cookie, p)
+	return p, nil
 }
 
-// isSelf reports whether an address is one of this pod. h may be nil.
-func (h *Hosted) isSelf(a netip.Addr) bool { return h != nil && (a == h.self || a.IsLoopback()) }
-
-// join is Hosts.Join, also for the two ends of a connection within the pod.
-func (t *promotions) join(ctx context.Context, pod netip.Addr, name string) (int, error) {
-	if !t.hosted.isSelf(pod) {
-		return t.hosts.Join(ctx, pod, name)
-	}
-	mine := make(chan int)
-	theirs, second := t.hosted.meetings.LoadOrStore(name, mine)
-	if !second {
-		defer t.hosted.meetings.CompareAndDelete(name, mine)
-		select {
-		case fd := <-mine:
-			return fd, nil
-		case <-ctx.Done():
-			return -1, context.Cause(ctx)
+// configure gives a connected socket the flags and options of a recorded end, and returns its cookie. known is nil unless
+// the socket is new.
+func (b hostBuffers) configure(fd int, p *promotion, want End, known *sockopt.Known) (uint64, error) {
+	o, values := options(b.sys, fd, unix.AF_INET, false), want.TCP.Options
+	o.Known, o.New = known, known != nil
+	err := errors.Join(b.sys.SetFileFlags(fd, want.Flags), o.Write(want.TCP.SocketOptions), o.Finish(want.TCP.SocketOptions),
+		b.limitUnsent(fd, p, values[optNotSent]))
+	for _, name := range []string{sockopt.ReuseAddr, sockopt.Cork} {
+		if values[name] != 0 || !o.New {
+			err = errors.Join(err, o.Number(name, values[name]))
 		}
 	}
-	client, server, err := loopbackPair(t.sys)
-	if err != nil {
-		return -1, err
+	if values[sockopt.BufLock]&unix.SOCK_SNDBUF_LOCK != 0 {
+		err = errors.Join(err, setBuffer(b.sys, fd, unix.SO_SNDBUF, unix.SO_SNDBUFFORCE, values[optSndBuf]))
 	}
-	select {
-	case theirs.(chan int) <- server: //nolint:forcetypeassert // the map has nothing else
-		return client, nil
-	case <-ctx.Done():
-		return -1, errors.Join(context.Cause(ctx), t.sys.Close(client), t.sys.Close(server))
+	if size := fixedReceiveSize(want.TCP); size > 0 {
+		err = errors.Join(err, setBuffer(b.sys, fd, unix.SO_RCVBUF, unix.SO_RCVBUFFORCE, size))
 	}
+	cookie, cookieErr := b.sys.SockCookie(fd)
+	return cookie, errors.Join(err, cookieErr)
 }
 
-// loopbackPair returns the two ends of a new connection. Connections of other users are turned away.
-func loopbackPair(sys *kernel.Sys) (client, server int, err error) {
-	listener, err := sys.Socket(-1, unix.AF_INET)
-	if err != nil {
-		return -1, -1, err
+// fixedReceiveSize returns the size that the program is known to have given a receive buffer, or 0.
+func fixedReceiveSize(t *image.TCPEnd) int {
+	if t.Options[sockopt.BufLock]&unix.SOCK_RCVBUF_LOCK == 0 {
+		return 0
 	}
-	defer func() { _ = sys.Close(listener) }() // it has no bytes
-	if client, err = sys.Socket(-1, unix.AF_INET); err != nil {
-		return -1, -1, err
-	}
-	err = errors.Join(sys.Bind(listener, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}), sys.Listen(listener, unix.SOMAXCONN))
-	at, nameErr := sys.SockName(listener)
-	if err = errors.Join(err, nameErr); err == nil {
-		err = sys.Connect(client, at)
-	}
-	want, nameErr := kernel.AddrOf(sys.SockName(client))
-	for err = errors.Join(err, nameErr); err == nil; {
-		var ready int16
-		if ready, err = sys.Poll(listener, unix.POLLIN, int(connectLimit.Milliseconds())); ready == 0 {
-			err = errors.Join(err, kernel.ErrTimeout)
-			break
-		}
-		var from unix.Sockaddr
-		if server, from, err = unix.Accept4(listener, unix.SOCK_CLOEXEC); err != nil {
-			break
-		}
-		if have, _ := kernel.AddrPort(from); have == want { // it is of that family
-			return client, server, nil
-		}
-		err = sys.Close(server)
-	}
-	return -1, -1, errors.Join(err, sys.Close(client))
+	return t.Options[optRcvBuf]
 }
 
-// bounded returns the sizes that boundBuffers gives, as getsockopt reports them.
-func bounded(room int) map[string]int {
-	return map[string]int{sockopt.SndBuf: room / 8 * 2, sockopt.RcvBuf: room / 4 * 2} // the kernel doubles what is set
-}
-
-// boundBuffers sets even sizes that happen to be right, so that the kernel does not tune them. The window does not follow
-// by itself.
-func boundBuffers(sys *kernel.Sys, fd, room int) error {
-	return errors.Join(sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, room/8), sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, room/4),
-		sys.SetSockInt(fd, unix.IPPROTO_TCP, unix.TCP_WINDOW_CLAMP, room/2))
+// openWindow is growBuffer, and tells the sender.
+func openWindow(sys *kernel.Sys, fd, n int) error {
+	err := growBuffer(sys, fd, n)
+	_, peekErr := sys.Peek(fd, make([]byte, 1), 0) // the kernel announces a larger window only after a read
+	return errors.Join(err, peekErr)
 }

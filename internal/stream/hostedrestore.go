@@ -4,19 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"slices"
 	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/progress"
+	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
 // restoreHosted puts the sockets of a Hosted pod back. Live listeners stay. Every connection is made anew, together with
-// the pod at its other end, and gets its bytes in flight as in a promotion. So nothing of an older one can reach it.
+// the pod at its other end, and gets its bytes in flight written again. So nothing of an older one can reach it.
 func (r *Restored) restoreHosted(ctx context.Context, h *Hosted, gen uint64) error {
 	kept := map[*end]bool{}
 	for _, e := range r.rec.Ends {
@@ -33,21 +33,34 @@ func (r *Restored) restoreHosted(ctx context.Context, h *Hosted, gen uint64) err
 		return err
 	}
 	h.mu.Lock()
+	for _, p := range h.byCookie {
+		p.relay.abort()
+	}
 	clear(h.byCookie)
 	clear(h.dialed)
 	h.prune()
 	h.keepPorts(func(p *port) bool { return kept[r.live.byCookie[p.cookie]] })
 	h.mu.Unlock()
-	paired := func(k *socket) bool { return k.want.Remote != "" && !k.want.PeerGone }
-	if err := r.reconnect(ctx, h, where(r.sockets, paired), "incarnation "+strconv.FormatUint(gen, 10)); err != nil {
-		return err
-	}
-	return inTurn(r.live.files, where(r.sockets, func(k *socket) bool { return k.fresh && !paired(k) }), func(k *socket) error {
-		if k.connected() {
-			return k.named("rebuild", k.withStandIn(ctx))
-		}
+	// Listeners first, or a connection could get one of their ports.
+	err := inTurn(r.live.files, where(r.sockets, func(k *socket) bool { return k.fresh && !k.connected() }), func(k *socket) error {
 		return k.named("bind", k.made(func() error { return k.bindHosted(h) }))
 	})
+	paired := func(k *socket) bool { return k.want.Remote != "" && !k.want.PeerGone }
+	if err == nil {
+		err = r.reconnect(ctx, h, where(r.sockets, paired), "incarnation "+strconv.FormatUint(gen, 10))
+	}
+	if err == nil {
+		err = inTurn(r.live.files, where(r.sockets, func(k *socket) bool { return k.connected() && !paired(k) }), func(k *socket) error {
+			return k.named("rebuild", k.withStandIn(ctx, h))
+		})
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.sweepAt += 2 * len(r.sockets)
+	for _, k := range where(r.sockets, func(k *socket) bool { return k.promoted != nil }) {
+		h.add(k.cookie, k.promoted)
+	}
+	return err
 }
 
 // bindHosted gives a listener, or a socket that was not connected, its virtual address.
@@ -63,152 +76,160 @@ func (k *socket) bindHosted(h *Hosted) error {
 }
 
 // withStandIn makes a connection whose other end no process of the job had: it has its unread bytes, and then ends.
-func (k *socket) withStandIn(ctx context.Context) error {
-	fd, other, err := loopbackPair(k.sys)
+func (k *socket) withStandIn(ctx context.Context, h *Hosted) error {
+	fd, other, err := loopbackPair(k.sys, 0)
 	if err != nil {
 		return err
 	}
-	k.file, k.stand = k.files.Keep(fd), k.files.Keep(other)
-	if k.cookie, err = k.sys.SockCookie(fd); err != nil {
-		return err
-	}
-	if err := widen(ctx, &socket{held: held{k.stand}, sys: k.sys}, k, len(k.want.Recv)); err != nil {
-		return err
-	}
-	if err := k.refillTree(ctx); err != nil {
-		return err
-	}
 	want := *k.want
-	want.Family, want.Reset = unix.AF_INET, want.Reset && len(want.Recv) == 0 // unread bytes take priority
-	stood := *k
-	stood.want = &want
-	err = errors.Join(stood.leave(ctx), stood.finishTree())
-	k.stand, k.released = nil, true
-	return err
+	want.Remote, want.PeerGone, want.Settings = k.remote.String(), true, nil
+	p := newPromotion(want, flow{k.local, k.remote})
+	k.file, k.promoted, p.sent = k.files.Keep(fd), p, h.syn
+	delivered, err := k.deliverUnread(ctx, other)
+	if err == nil {
+		p.actual, err = addressesOf(k.sys, fd)
+	}
+	if err == nil {
+		k.cookie, err = h.buffers.configure(fd, p, End{Flags: k.flags, TCP: &want}, nil)
+	}
+	if progress.Made(); err != nil {
+		return errors.Join(err, k.sys.Close(other))
+	}
+	if !delivered {
+		p.relay = &relay{
+			sys: k.sys, out: relayQueue{from: other, to: -1, done: true},
+			in: relayQueue{from: -1, to: other, bytes: want.Recv, sent: k.sent, next: uint32(len(want.Recv)), ended: true}, //nolint:gosec // below maxQueue
+		}
+		go p.relay.run() // ends with the connection
+		return nil
+	}
+	want.Reset = want.Reset && len(want.Recv) == 0 // unread bytes take priority
+	return (&socket{held: k.held, sys: k.sys, want: &want, stand: k.files.Keep(other)}).leave(ctx)
+}
+
+// deliverUnread writes the unread bytes of k to the socket at its other end, and reports whether all have arrived.
+func (k *socket) deliverUnread(ctx context.Context, other int) (bool, error) {
+	all := k.want.Recv
+	for idle, arrived := 0, 0; arrived < len(all); idle++ {
+		growErr := openWindow(k.sys, k.fd(), len(all)+len(all)/4)
+		n, sendErr := k.sys.Send(other, all[k.sent:])
+		unread, err := k.sys.SockIoctl(k.fd(), unix.SIOCINQ)
+		if k.sent += n; unread > arrived {
+			idle, arrived = 0, unread
+		}
+		if err = errors.Join(growErr, sendErr, err, sleep(ctx, time.Duration(idle)*time.Millisecond)); err != nil || idle > idleBeforeLifting {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // reconnect makes the connections within the job.
 func (r *Restored) reconnect(ctx context.Context, h *Hosted, sockets []*socket, name string) error {
-	talks, of := map[side]*talk{}, map[*move]*socket{}
+	talks := map[side]*talk{}
 	for _, k := range sockets {
-		m := &move{end: &end{sys: k.sys, flags: k.flags, local: k.local, remote: k.remote, tcp: *k.want}, host: -1, restores: true}
-		m.mine, m.peer = Mark{Room: h.room, WriteSeq: uint32(len(k.want.Send))}, Mark{Room: h.room} //nolint:gosec // below maxQueue
+		e := &end{sys: k.sys, flags: k.flags, local: k.local, remote: k.remote, tcp: *k.want, promoted: newPromotion(*k.want, flow{k.local, k.remote})}
+		m := &move{end: e, recorded: k.want, restores: k}
 		with := m.introduce(h)
 		if talks[with] == nil {
-			talks[with] = &talk{set: r.live, pod: with.pod, name: name}
+			talks[with] = &talk{set: r.live, pod: with.pod, name: name, leads: with.leads(h)}
 		}
-		talks[with].moves, of[m] = append(talks[with].moves, m), k
+		talks[with].moves = append(talks[with].moves, m)
 	}
+	var known sockopt.Known
 	g, ctx := errgroup.WithContext(ctx)
-	for t := range maps.Values(talks) {
+	for _, t := range talks {
 		g.Go(func() error {
-			if err := t.restore(ctx, h); err != nil {
+			if err := t.restore(ctx, h, &known); err != nil {
 				return fmt.Errorf("stream: connect to %v again: %w", t.pod, err)
 			}
 			return nil
 		})
 	}
-	err := g.Wait()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for m, k := range of {
-		if m.host >= 0 {
-			k.file = k.files.Keep(m.host) // Close closes it
-		}
-		if err != nil {
-			continue
-		}
-		k.cookie, err = k.sys.SockCookie(m.host)
-		k.promoted, k.shutRead = m.to, m.shutRead
-		h.add(k.cookie, m.to)
-	}
-	return errors.Join(err, r.live.files.Trim())
+	return errors.Join(g.Wait(), r.live.files.Trim())
 }
 
 // meetAgain is the pause between two attempts to reach a pod that may not know this one yet.
 const meetAgain = 20 * time.Millisecond
 
-// restore is run for a restore: all moves are to new connections, and none may fail.
-func (t *talk) restore(ctx context.Context, h *Hosted) error {
+// restore makes the connections with one pod, a batch at a time.
+func (t *talk) restore(ctx context.Context, h *Hosted, known *sockopt.Known) error {
 	defer t.hangUp()
-	mine := word{}
-	for _, m := range t.moves {
-		if m.tcp.Closed {
-			mine[m.name] = nil
-		}
-	}
-	if h.deep {
-		mine[offerDeep] = nil
-	}
-	theirs, err := t.greet(ctx, mine)
-	for ; err != nil; theirs, err = t.greet(ctx, mine) {
+	batches, err := t.greet(ctx)
+	for ; err != nil && !errors.Is(err, errOtherConnections); batches, err = t.greet(ctx) {
 		if ended := sleep(ctx, meetAgain); ended != nil {
 			return errors.Join(err, ended)
 		}
 	}
-	_, deep := theirs[offerDeep]
-	g, joining := errgroup.WithContext(ctx)
-	for _, m := range t.moves {
-		_, closed := theirs[m.name]
-		m.shutRead = m.tcp.EOF && !closed
-		g.Go(func() (err error) {
-			for m.host, err = h.join(joining, t.pod, t.name+" "+m.name); err != nil && sleep(joining, meetAgain) == nil; {
-				m.host, err = h.join(joining, t.pod, t.name+" "+m.name)
+	h.mu.Lock()
+	host, connect := h.host, t.dialBatch
+	if h.mu.Unlock(); t.pod == h.self {
+		host = loopback()
+	}
+	if t.leads {
+		connect = t.acceptBatch
+	}
+	for i := 0; err == nil && i < len(batches); i++ {
+		batch := batches[i]
+		err = t.withBatch(ctx, ctx, batch, func() error {
+			ctx, cancel := progress.WithTimeout(ctx, agreed)
+			defer cancel()
+			if err := connect(ctx, batch, host); err != nil {
+				return err
 			}
-			if err == nil {
-				err = m.adopt(m.host)
+			if err := t.restoreBytes(ctx, batch); err != nil {
+				return err
 			}
-			if err == nil {
-				err = m.noteAddresses()
+			if err := forAll(ctx, batch, func(x *transfer) error { return x.finishRestore(h, known) }); err != nil {
+				return err
 			}
-			if progress.Made(); err == nil && deep && h.deep {
-				err = m.deepen(h.promotions)
-			}
-			return err
+			return t.set.files.Stow(filesOf(batch))
 		})
-	}
-	if err := g.Wait(); err != nil {
-		return err
-	}
-	if err := t.compareEnds(ctx); err != nil {
-		return err
-	}
-	return t.carryOut(ctx)
-}
-
-func (m *move) noteAddresses() error {
-	local, err := kernel.AddrOf(m.sys.SockName(m.host))
-	remote, remoteErr := kernel.AddrOf(m.sys.PeerName(m.host))
-	m.to.actual = flow{local, remote}
-	return errors.Join(err, remoteErr)
-}
-
-// compareEnds makes sure that both pods have the same connections, as one may have been asked for twice.
-func (t *talk) compareEnds(ctx context.Context) error {
-	mine := word{}
-	for _, m := range t.moves {
-		mine[m.name] = fmt.Append(nil, m.to.actual.local.Port(), m.to.actual.remote.Port())
-	}
-	theirs, err := t.exchange(ctx, mine)
-	for _, m := range t.moves {
-		if err == nil && string(theirs[m.name]) != fmt.Sprint(m.to.actual.remote.Port(), m.to.actual.local.Port()) {
-			err = fmt.Errorf("%s: the pods have ends of different connections", m.name)
-		}
 	}
 	return err
 }
 
-// greet makes the connection of the talk, and exchanges the first message.
-func (t *talk) greet(ctx context.Context, mine word) (word, error) {
-	t.hangUp()
-	fd, err := t.set.streams.promoted.join(ctx, t.pod, t.name)
-	if err == nil {
-		err = t.over(fd)
+// recordedStreams is what a pod tells the other of an end in its record.
+type recordedStreams struct {
+	Unread []byte
+	Unsent int
+	Closed bool
+}
+
+// restoreBytes has each end write what the other had not read.
+func (t *talk) restoreBytes(ctx context.Context, batch []*transfer) error {
+	mine := make([]recordedStreams, len(batch))
+	for i, x := range batch {
+		mine[i] = recordedStreams{x.tcp.Recv, len(x.tcp.Send), x.tcp.Closed}
+	}
+	theirs, err := exchangeList(ctx, t, mine)
+	for i := 0; err == nil && i < len(batch); i++ {
+		x, peer := batch[i], theirs[i]
+		x.left, x.restores.shutRead = slices.Concat(peer.Unread, x.tcp.Send), x.tcp.EOF && !peer.Closed
+		x.writeAt = uint32(len(x.left)) //nolint:gosec // positions wrap
+		if x.asked = len(x.tcp.Recv) + peer.Unsent; x.asked > narrow {
+			err = openWindow(x.sys, x.fd(), x.asked)
+		}
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return t.exchange(ctx, mine)
+	return t.fill(ctx, batch)
+}
+
+// finishRestore makes the new connection the socket of the record's end.
+func (x *transfer) finishRestore(h *Hosted, known *sockopt.Known) (err error) {
+	k := x.restores
+	if r := x.replacement; r != nil {
+		err = x.file.Close() // the relay has a duplicate
+		x.file, k.promoted, k.cookie = r.file, r.promotion, r.cookie
+	} else {
+		k.promoted = x.promoted
+		k.cookie, err = h.buffers.configure(x.fd(), k.promoted, End{Flags: k.flags, TCP: k.want}, known)
+	}
+	k.file = x.file
+	progress.Made()
+	return k.named("set the options of", err)
 }
 
 // releaseHosted ends the streams that had ended, and takes the guards.

@@ -161,8 +161,8 @@ func check(m, peer Mark, paired bool) string {
 		return "" // the obstacle is named at the peer
 	case paired && m.Promoted != peer.Promoted:
 		return "one end is promoted, the other is not"
-	case paired && m.Hosted && inFlight(m, peer) > holds(m.Room):
-		return fmt.Sprintf("%d bytes wait for their receiver, more than a new connection of the hosts holds", inFlight(m, peer))
+	case paired && m.Hosted && !finReceived(peer.State): // Settle makes room for any number of bytes
+		return ""
 	case paired && overflows(m, peer):
 		return returnable(m, peer)
 	case paired:
@@ -192,7 +192,7 @@ func inFlight(m, peer Mark) int { return int(m.WriteSeq-peer.RcvNxt) + peer.Recv
 // returnable checks that the bytes in flight from m can be taken out and written again. It allows more
 // than holds: these very buffers had them, and each may exceed its size by segments of 64 KB.
 func returnable(m, peer Mark) string {
-	if n := inFlight(m, peer); n > holds(m.Room)+m.Room/8 {
+	if n := inFlight(m, peer); !m.Hosted && n > holds(m.Room)+m.Room/8 {
 		return fmt.Sprintf("%d bytes wait for their receiver, more than a promoted connection can take back", n)
 	}
 	if finSent(m.State) || finReceived(peer.State) {

@@ -63,7 +63,8 @@ type promotions struct {
 type promotion struct {
 	was            image.TCPEnd // the pod's socket, without its bytes
 	local, remote  netip.AddrPort
-	actual         flow // of a Hosted pod: the real addresses
+	actual         flow   // of a Hosted pod: the real addresses
+	relay          *relay // of a Hosted pod: what the socket leads to; mostly nil
 	room           int
 	deep           bool
 	ours           map[string]int // options that the program has not set, as getsockopt reports them
@@ -139,6 +140,7 @@ func (e *end) nameAsBefore() {
 	e.local, e.tcp.Local = e.promoted.local, e.promoted.was.Local
 	if e.tcp.Remote != "" {
 		e.remote, e.tcp.Remote = e.promoted.remote, e.promoted.was.Remote
+		e.tcp.PeerGone = e.promoted.was.PeerGone // it has no mark, as a new connection may have its addresses
 	}
 }
 

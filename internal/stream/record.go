@@ -95,7 +95,7 @@ func (r *Record) Trim(peers []Mark) error {
 			continue
 		}
 		p, ok := byFlow[Flow{Local: e.TCP.Local, Remote: e.TCP.Remote}]
-		if why := trim(e.TCP, p, ok); why != "" {
+		if why := trim(e.TCP, p, ok && !e.TCP.PeerGone); why != "" {
 			return &Refusal{Obstacles: []Obstacle{{
 				FD: -1, Flow: Flow{Local: e.TCP.Local, Remote: e.TCP.Remote}, Reason: why, Retry: true,
 			}}}

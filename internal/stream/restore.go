@@ -54,7 +54,7 @@ type socket struct {
 
 	// Of connections within the job of a Hosted pod.
 	promoted *promotion
-	shutRead bool // see move
+	shutRead bool // it had shut down reading by itself
 }
 
 // Restore puts the TCP sockets of a pod back to what rec says. live is the

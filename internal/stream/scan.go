@@ -130,7 +130,6 @@ func (s *Streams) scan(ctx context.Context, procs []Process, whole bool) (_ *Set
 	}
 	if err == nil && whole {
 		s.promoted.choose(set)
-		s.promoted.onHost().refuseTooMany(set)
 	}
 	for _, e := range set.ends {
 		set.report(e)

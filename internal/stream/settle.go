@@ -52,8 +52,7 @@ type move struct {
 	to         *promotion // of a new connection
 	host       int        // the socket of the host; -1 while there is none
 
-	restores bool // the end is that of a record, and the marks say only how much it has to send
-	shutRead bool // likewise: it had shut down reading by itself
+	restores *socket // of a Hosted pod: the end is that of a record, and has no marks
 }
 
 // side is the party of a talk. The connections within a Hosted pod have two, one for the end with the higher address.
@@ -86,6 +85,9 @@ func (set *Set) Settle(ctx context.Context, rec *Record, peers []Mark, how Settl
 	if err != nil {
 		return 0, fmt.Errorf("stream: settle: %w", err)
 	}
+	if set.streams.promoted.hosted != nil {
+		return set.countPromoted(), set.settleHosted(ctx, rec, all, how)
+	}
 	var talks []*talk
 	for with, moves := range all {
 		promotes := slices.ContainsFunc(moves, func(m *move) bool { return m.promoted == nil })
@@ -117,12 +119,11 @@ func (set *Set) Settle(ctx context.Context, rec *Record, peers []Mark, how Settl
 	if err := set.replace(alone, fresh, how); err != nil {
 		return 0, fmt.Errorf("stream: %w: %w", ErrTorn, err)
 	}
-	for _, e := range set.ends {
-		if e.promoted != nil && e.connected() {
-			promoted++
-		}
-	}
-	return promoted + len(fresh), err
+	return set.countPromoted() + len(fresh), err
+}
+
+func (set *Set) countPromoted() int {
+	return len(where(set.ends, func(e *end) bool { return e.promoted != nil && e.connected() }))
 }
 
 // outlast returns the context for the work that the pods have agreed on.
@@ -144,12 +145,15 @@ func (set *Set) moves(rec *Record, peers []Mark, promote bool) (map[side][]*move
 	out := map[side][]*move{}
 	for _, e := range set.ends {
 		peer, paired := others[e.flow()]
-		if !paired {
+		if !paired || e.tcp.PeerGone {
 			continue
 		}
 		m := &move{end: e, mine: set.mark(e), peer: peer, recorded: recorded[e.tcp.Cookie], host: -1}
 		switch {
 		case overflows(m.mine, peer) || overflows(peer, m.mine):
+			if m.mine.Hosted { // it is borrowed with its batch
+				break
+			}
 			if m.host = e.fd(); m.host < 0 {
 				return nil, set.files.Trim()
 			}
@@ -250,11 +254,8 @@ func (m *move) again(back []byte) ([]byte, error) {
 	default:
 		return nil, nil
 	}
-	if want := inFlight(m.mine, m.peer); len(back) != want && !m.restores {
+	if want := inFlight(m.mine, m.peer); len(back) != want {
 		return nil, fmt.Errorf("%d bytes to write again, but %d were in flight", len(back), want)
-	}
-	if m.restores && !m.to.deep && len(back) > holds(m.room()) {
-		return nil, fmt.Errorf("%d bytes were in flight, which takes the larger buffers of the hosts where the job has run: %w", len(back), unix.ENOBUFS)
 	}
 	return back, nil
 }
@@ -327,4 +328,16 @@ func (m *move) holdPlace() error {
 		return err
 	}
 	return m.sys.Connect(fd, kernel.Sockaddr(unix.AF_INET, m.remote))
+}
+
+// bounded returns the sizes that boundBuffers gives, as getsockopt reports them.
+func bounded(room int) map[string]int {
+	return map[string]int{sockopt.SndBuf: room / 8 * 2, sockopt.RcvBuf: room / 4 * 2} // the kernel doubles what is set
+}
+
+// boundBuffers sets even sizes that happen to be right, so that the kernel does not tune them. The window does not follow
+// by itself.
+func boundBuffers(sys *kernel.Sys, fd, room int) error {
+	return errors.Join(sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, room/8), sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, room/4),
+		sys.SetSockInt(fd, unix.IPPROTO_TCP, unix.TCP_WINDOW_CLAMP, room/2))
 }

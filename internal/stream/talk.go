@@ -35,6 +35,7 @@ type talk struct {
 	moves []*move // after run: those that were carried out
 	made  []int   // sockets of the host
 
+	leads    bool // of a Hosted pod; see side.leads
 	promotes bool // some moves are to new connections
 	deep     bool // this host permits deep connections
 
@@ -197,7 +198,11 @@ func (t *talk) carryOut(ctx context.Context) error {
 
 // exchange sends a message and receives that of the other pod concurrently, as either may be too
 // large for the buffers. The talk is over after an error.
-func (t *talk) exchange(ctx context.Context, mine word) (theirs word, err error) {
+func (t *talk) exchange(ctx context.Context, mine word) (word, error) {
+	return exchangeValue(ctx, t, mine)
+}
+
+func exchangeValue[T any](ctx context.Context, t *talk, mine T) (theirs T, err error) {
 	interrupt := func() { _ = t.line.SetDeadline(time.Unix(1, 0)) }
 	defer context.AfterFunc(ctx, interrupt)()
 	said := make(chan error, 1)

@@ -21,7 +21,7 @@ func TestFullestConnectionOfATree(t *testing.T) {
 	s.ns.sysctl(t, "ipv4/tcp_wmem", "4096 16384 4194304")
 	var a, b int
 	s.ns.inside(t, func() (err error) {
-		a, b, err = loopbackPair(s.sys)
+		a, b, err = loopbackPair(s.sys, 0)
 		return err
 	})
 	files := fdstore.New(s.sys)

@@ -163,7 +163,7 @@ func (c *call) connect(ctx context.Context, pod job.PodAddress) (reply netcall.R
 	if found.Outside {
 		err = stream.BeginConnect(c.sys, c.socket, found.At)
 	} else {
-		err = c.sockets.Connect(c.socket, to, found.At, found.Deep, c.MPI)
+		err = c.sockets.Connect(c.socket, to, found.At, c.MPI)
 	}
 	reply.Plain = c.sockets.IsPlain(c.socket)
 	if flags, _ := c.sys.FileFlags(c.socket); flags&unix.O_NONBLOCK == 0 && errors.Is(err, unix.EINPROGRESS) { // it is open

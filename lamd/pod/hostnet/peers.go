@@ -26,7 +26,6 @@ type question struct {
 type answer struct {
 	At      netip.AddrPort `json:"at,omitzero"`       // the real address
 	Outside bool           `json:"outside,omitempty"` // of a server that is no part of the job
-	Deep    bool           `json:"deep,omitempty"`    // stream.Hosted.Deep
 	Caller  *stream.Caller `json:"caller,omitempty"`
 }
 
@@ -44,7 +43,7 @@ func (n *Network) reply(q question) answer {
 	server := slices.IndexFunc(n.cfg.Servers, func(s netip.AddrPort) bool { return s.Port() == q.To.Port() })
 	switch {
 	case at.IsValid():
-		return answer{At: at, Deep: n.sockets.Deep()}
+		return answer{At: at}
 	case server >= 0:
 		return answer{At: n.cfg.Servers[server], Outside: true}
 	case n.reaches(q.To, foreign), q.To.Port() < firstUnprivileged:
