@@ -335,7 +335,8 @@ func (m *Manifest) validateDescription(d *Description) error {
 		return missing("count")
 	case d.Kind == FDTimerfd && d.Timer == nil:
 		return missing("timer")
-	case (d.Kind == FDTCP || d.Kind == FDListener) && d.TCP == nil:
+	case (d.Kind == FDTCP || d.Kind == FDListener) && d.TCP == nil,
+		d.TCP != nil && slices.ContainsFunc(d.TCP.Queue, func(t *TCPEnd) bool { return t == nil || t.Queue != nil }):
 		return missing("connection")
 	case (d.Kind == FDUnixPair || d.Kind == FDUnix) && d.Unix == nil:
 		return missing("peer")

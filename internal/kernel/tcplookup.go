@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"os"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -26,18 +28,53 @@ type TCPFound struct {
 func (s *Sys) TCPLookup(netns int, t TCPTuple) (found TCPFound, err error) {
 	err = s.do("sock_diag tcp", 0, func() error {
 		request := diagRequest(diagByFamily, 0, t.Family, unix.IPPROTO_TCP, allStates, t.id())
-		return diagQuery(netns, request, func(body []byte) (bool, error) {
-			const inodeAt = 4 + diagIDLen + 16
-			if len(body) < inodeAt+4 {
-				return true, fmt.Errorf("socket description of %d bytes", len(body))
-			}
-			found.State, found.Cookie = body[1], binary.NativeEndian.Uint64(body[4+diagIDLen-8:])
-			found.Unread = binary.NativeEndian.Uint32(body[4+diagIDLen+4:])
-			found.Ino = binary.NativeEndian.Uint32(body[inodeAt:])
-			return true, nil
-		})
+		return diagQuery(netns, request, func(body []byte) (bool, error) { return true, found.parse(body) })
 	})
 	return found, err
+}
+
+func (f *TCPFound) parse(body []byte) error {
+	const inodeAt = 4 + diagIDLen + 16
+	if len(body) < inodeAt+4 {
+		return fmt.Errorf("socket description of %d bytes", len(body))
+	}
+	f.State, f.Cookie = body[1], binary.NativeEndian.Uint64(body[4+diagIDLen-8:])
+	f.Unread = binary.NativeEndian.Uint32(body[4+diagIDLen+4:])
+	f.Ino = binary.NativeEndian.Uint32(body[inodeAt:])
+	return nil
+}
+
+// TCPFinder is Sys.TCPLookup for many calls in the caller's network namespace, over a socket that it keeps. The zero value is
+// ready. Safe for concurrent use.
+type TCPFinder struct {
+	mu     sync.Mutex
+	socket *os.File
+	answer [256]byte // the rest is cut off
+}
+
+// Lookup is as Sys.TCPLookup.
+func (f *TCPFinder) Lookup(t TCPTuple) (found TCPFound, _ error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.socket == nil {
+		fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
+		if err != nil {
+			return found, wrap("sock_diag tcp", 0, err)
+		}
+		f.socket = os.NewFile(uintptr(fd), "sock_diag") //nolint:gosec // a descriptor
+	}
+	n, err := f.socket.Write(diagRequest(diagByFamily, 0, t.Family, unix.IPPROTO_TCP, allStates, t.id()))
+	if err == nil { // the kernel has answered by now
+		n, err = f.socket.Read(f.answer[:])
+	}
+	switch body := f.answer[min(n, unix.SizeofNlMsghdr):n]; {
+	case err != nil:
+	case binary.NativeEndian.Uint16(f.answer[4:]) == unix.NLMSG_ERROR:
+		err = diagStatus(body)
+	default:
+		err = found.parse(body)
+	}
+	return found, wrap("sock_diag tcp", 0, err)
 }
 
 // ipLocalPortRange is IP_LOCAL_PORT_RANGE of linux/in.h.

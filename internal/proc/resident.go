@@ -114,6 +114,10 @@ const Restart = unix.Errno(restartNoIntr)
 // Interrupted is the result of an InterruptedCall.
 const Interrupted = unix.Errno(restartSys)
 
+// InterruptedTimed is Interrupted for a socket with a timeout: after any signal handler the call fails with EINTR, also with
+// SA_RESTART. Source: signal(7).
+const InterruptedTimed = unix.Errno(restartNoHand)
+
 // RestartCall makes a thread repeat its InterruptedCall after the handler.
 func (r *Resident) RestartCall(tid int, regs kernel.Regs) error {
 	arch.SetResult(&regs, errnoResult(Restart))

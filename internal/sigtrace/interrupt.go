@@ -65,8 +65,10 @@ func (c *Calls) endReplaced(s *stoppedCall) {
 	regs, result := s.regs, s.other.idle
 	if got := int64(arch.Result(&now)); got > 0 { //nolint:gosec // two's complement
 		result = proc.Restart
-	} else if got < 0 {
+	} else if got < 0 && result == proc.Restart {
 		result = proc.Interrupted
+	} else if got < 0 {
+		result = proc.InterruptedTimed
 	}
 	arch.SetResult(&regs, -uint64(result))
 	_ = c.t.sys.SetRegs(s.tid, &regs) // likewise

@@ -33,15 +33,17 @@ func (set *Set) CaptureSend(ctx context.Context) error {
 	if set.streams.local {
 		return set.settle(ctx)
 	}
-	return set.capture(ctx, "send queue", func(e *end) error {
-		switch {
-		case !e.connected():
-			return nil
-		case e.promoted != nil:
-			return e.countSent()
-		}
-		return e.captureSend()
-	})
+	return set.capture(ctx, "send queue", (*end).captureSent)
+}
+
+func (e *end) captureSent() error {
+	switch {
+	case !e.connected():
+		return nil
+	case e.promoted != nil:
+		return e.countSent()
+	}
+	return e.captureSend()
 }
 
 // CaptureRecv copies the unread bytes of every connection.
@@ -51,10 +53,13 @@ func (set *Set) CaptureSend(ctx context.Context) error {
 // ours.
 // Expected errors: as for CaptureSend.
 func (set *Set) CaptureRecv(ctx context.Context) error {
+	if !set.streams.local {
+		if err := set.collectQueued(ctx); err != nil {
+			return err
+		}
+	}
 	return set.capture(ctx, "receive queue", func(e *end) error {
 		switch {
-		case e.tcp.State == stateListen:
-			return set.checkQueue(e)
 		case e.over:
 			return e.captureOver()
 		case e.connected() && set.streams.local:
@@ -66,23 +71,6 @@ func (set *Set) CaptureRecv(ctx context.Context) error {
 		}
 		return nil
 	})
-}
-
-// checkQueue refuses a checkpoint while a client of the job may wait at a listener. One that has closed its end is in no
-// record. A tree has checked its listeners in countWaiting.
-//
-// Precondition: all pods are frozen.
-func (set *Set) checkQueue(e *end) error {
-	if set.streams.local {
-		return nil
-	}
-	if err := e.describeState(); err != nil {
-		return err
-	}
-	if set.streams.promoted.onHost().awaitsClient(e) {
-		return &Refusal{Obstacles: []Obstacle{{Rank: e.rank, FD: e.at, Flow: e.flow(), Reason: "a connection waits to be accepted", Retry: true}}}
-	}
-	return nil
 }
 
 // errEnded says that a connection went to the closed state during the capture.
@@ -358,5 +346,6 @@ func (set *Set) Record() (*Record, error) {
 		}
 		r.Ends = append(r.Ends, End{Flags: e.flags, TCP: &t})
 	}
+	set.linkQueues(r)
 	return r, nil
 }

@@ -24,6 +24,7 @@ type Hosted struct {
 	self      netip.Addr // of the pod
 	processes func() []int
 	buffers   hostBuffers
+	finder    kernel.TCPFinder
 	syn       uint32 // what the kernel counts as sent by a client that has only connected
 	guardMost int
 
@@ -167,11 +168,7 @@ func (h *Hosted) Vouch(from, to netip.AddrPort) (c Caller, ok bool) {
 }
 
 func (h *Hosted) lookUp(f flow) (kernel.TCPFound, error) {
-	family := unix.AF_INET6
-	if f.local.Addr().Is4() {
-		family = unix.AF_INET
-	}
-	return h.sys.TCPLookup(-1, tuple(family, f.local, f.remote))
+	return h.finder.Lookup(tuple(familyOf(f.local), f.local, f.remote))
 }
 
 // Accepted enters a connection for which a pod has vouched. from and to are its real addresses.

@@ -166,21 +166,3 @@ func TestHostedBytesComeBack(t *testing.T) {
 		})
 	}
 }
-
-// A client that has sent its message and closed is in no record until it is accepted.
-func TestHostedQueuePostponesCheckpoint(t *testing.T) {
-	p := newHostedPod(t)
-	listener, at := p.listen()
-	client := p.dial(at)
-	p.write(client, rand.NewChaCha8([32]byte{}), 10)
-	formattest.Must(t, p.sys.Shutdown(client, unix.SHUT_WR))
-	p.fds = p.fds[:1]
-	var refusal *Refusal
-	if _, err := p.checkpoint("1"); !errors.As(err, &refusal) || !refusal.Retry() {
-		t.Fatalf("got %v, want a refusal for now", err)
-	}
-	p.accept(listener)
-	if rec, err := p.checkpoint("2"); err != nil || rec.Bytes() != 10 {
-		t.Errorf("after the accept: %+v, %v", rec, err)
-	}
-}

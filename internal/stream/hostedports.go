@@ -37,7 +37,6 @@ type port struct {
 	virtual uint16     // 0 until connect(2) chooses the port, with IP_BIND_ADDRESS_NO_PORT
 	actual  netip.AddrPort
 	listens bool
-	awaited bool // a client of the job may be in its queue
 }
 
 // takes reports whether the socket is bound to a virtual address, or to a wildcard that may cover it.
@@ -120,22 +119,6 @@ func (h *Hosted) rename(e *end) {
 	if a := h.names.PodOf(e.local.Addr()); a.Is6() && !a.IsLoopback() && !a.IsUnspecified() && !e.connected() && e.tcp.State != stateSynSent && e.tcp.State != stateClose {
 		e.refuse("it listens at an IPv6 address of this host, which no other host has", false)
 	}
-}
-
-// awaitsClient reports whether a client of the job may be in the queue of a listener. h is nil for a pod with
-// a network of its own, where all clients are the job's.
-func (h *Hosted) awaitsClient(e *end) bool {
-	if h == nil {
-		return e.waiting > 0
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	p := h.ports[e.tcp.Cookie]
-	if p == nil {
-		return false
-	}
-	p.awaited = p.awaited && e.waiting > 0
-	return p.awaited
 }
 
 func (h *Hosted) bindTo(fd int, at netip.AddrPort) error {
@@ -303,9 +286,6 @@ func (h *Hosted) Resolve(to netip.AddrPort) (at netip.AddrPort, foreign bool) {
 			continue
 		}
 		if now, _ := h.listenerAt(at); now != nil && now.virtual == to.Port() && now.takes(to.Addr()) {
-			for _, sharing := range h.byPort[to.Port()] {
-				sharing.awaited = true
-			}
 			return at, false
 		}
 	}

@@ -67,6 +67,7 @@ type promotion struct {
 	relay          *relay // of a Hosted pod: what the socket leads to; mostly nil
 	room           int
 	deep           bool
+	queued         bool           // Queues has the socket, and no process
 	ours           map[string]int // options that the program has not set, as getsockopt reports them
 	sent, received uint32         // what the kernel had counted before the first byte of the stream
 
@@ -229,7 +230,7 @@ func (t *promotions) follow(set *Set) error {
 			if t.guarding && p.guard < 0 && wanted(p.slots) {
 				errs = append(errs, t.guard(p, e.fd()), set.files.Trim())
 			}
-		} else if p.guard < 0 {
+		} else if p.guard < 0 && !p.queued {
 			errs = append(errs, t.drop(&p.place))
 			delete(t.byCookie, cookie)
 		}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
 )
@@ -12,7 +14,7 @@ import (
 // data: it may be kept beside the memory of live ranks, or be written to and
 // read from an image.
 type Record struct {
-	Ends  []End
+	Ends  []End  // those in the queues of listeners come last
 	Slots []Slot // which descriptors stand for the sockets; empty when read from an image
 
 	Outside []job.Outside // of a checkpoint: connections that a recovery resets
@@ -43,6 +45,11 @@ func FromDescriptions(list []image.Description) *Record {
 	for i := range list {
 		if d := &list[i]; d.TCP != nil {
 			r.Ends = append(r.Ends, End{Flags: d.Flags, TCP: d.TCP})
+		}
+	}
+	for _, l := range r.Ends {
+		for _, t := range l.TCP.Queue {
+			r.Ends = append(r.Ends, End{Flags: unix.O_RDWR, TCP: t})
 		}
 	}
 	return r

@@ -26,6 +26,13 @@ func (r *Restored) Release(ctx context.Context) error {
 	if r.streams.local {
 		return r.endTree(ctx)
 	}
+	if err := r.activate(ctx); err != nil {
+		return err
+	}
+	return r.requeue()
+}
+
+func (r *Restored) activate(ctx context.Context) error {
 	if h := r.streams.promoted.onHost(); h != nil {
 		return r.releaseHosted(ctx, h)
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -83,7 +85,7 @@ func (s *Streams) Restore(ctx context.Context, rec *Record, live *Set, gen uint6
 			err = errors.Join(err, r.Close())
 		}
 	}()
-	if s.local {
+	if s.queues.discard(); s.local {
 		if err := r.restoreTree(ctx); err != nil {
 			return nil, err
 		}
@@ -261,6 +263,13 @@ func (r *Restored) Record() *Record {
 		t := *k.want
 		t.Cookie = k.cookie
 		now.Ends[i] = End{Flags: k.flags, TCP: &t}
+	}
+	recorded := sync.OnceValue(now.byCookie)
+	for _, l := range now.Ends {
+		l.TCP.Queue = slices.Clone(l.TCP.Queue)
+		for i, t := range l.TCP.Queue {
+			l.TCP.Queue[i] = recorded()[r.byOld[t.Cookie].cookie]
+		}
 	}
 	for i := range now.Slots {
 		if k := r.byOld[now.Slots[i].Cookie]; k != nil {

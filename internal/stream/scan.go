@@ -53,6 +53,7 @@ type end struct {
 	gotRecv  bool
 	over     bool           // was connected; both directions ended
 	waiting  int            // listeners: connections that wait to be accepted
+	queue    []*end         // listeners: those connections, from CaptureRecv on
 	outside  netip.AddrPort // the other end, when that is outside of the job; see part
 	external bool           // likewise, but also while the connection is being set up
 
@@ -99,25 +100,7 @@ func (s *Streams) scan(ctx context.Context, procs []Process, whole bool) (_ *Set
 		return nil, err
 	}
 	var known sockopt.Known
-	err = each(ctx, set.files, set.ends, grain, func(e *end) error {
-		is, err := e.identify()
-		if is && err == nil {
-			e.promoted = s.promoted.find(e.tcp.Cookie)
-			err = e.describe()
-			s.promoted.onHost().rename(e)
-		}
-		if is && err == nil && whole {
-			err = e.describeOptions(&known)
-		}
-		if is && err == nil {
-			err = cmp.Or(e.noteOver(), s.part(e))
-			e.greeting = whole && s.promoted.awaitsGreeting(e)
-		}
-		if err != nil {
-			return fmt.Errorf("stream: scan rank %d descriptor %d: %w", e.rank, e.at, err)
-		}
-		return nil
-	})
+	err = each(ctx, set.files, set.ends, grain, func(e *end) error { return s.describeEnd(e, whole, &known) })
 	if err != nil {
 		return nil, err
 	}
@@ -135,6 +118,27 @@ func (s *Streams) scan(ctx context.Context, procs []Process, whole bool) (_ *Set
 		set.report(e)
 	}
 	return set, err
+}
+
+// describeEnd reads all but the queues of a socket; its options only if whole.
+func (s *Streams) describeEnd(e *end, whole bool, known *sockopt.Known) error {
+	is, err := e.identify()
+	if is && err == nil {
+		e.promoted = s.promoted.find(e.tcp.Cookie)
+		err = e.describe()
+		s.promoted.onHost().rename(e)
+	}
+	if is && err == nil && whole {
+		err = e.describeOptions(known)
+	}
+	if is && err == nil {
+		err = cmp.Or(e.noteOver(), s.part(e))
+		e.greeting = whole && s.promoted.awaitsGreeting(e)
+	}
+	if err != nil {
+		return fmt.Errorf("stream: scan rank %d descriptor %d: %w", e.rank, e.at, err)
+	}
+	return nil
 }
 
 func (set *Set) report(e *end) {
@@ -414,5 +418,6 @@ func (set *Set) Close() error {
 		errs = append(errs, set.streams.sys.Close(fd))
 	}
 	set.made = nil
+	set.streams.queues.thaw()
 	return errors.Join(errs...)
 }

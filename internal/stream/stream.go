@@ -32,6 +32,7 @@ type Streams struct {
 	listFDs func(pid int) ([]int, error) // the descriptors that Scan looks at; all must stay open meanwhile
 
 	promoted *promotions // nil unless Over
+	queues   *Queues     // nil unless WithQueues
 }
 
 // New returns the Streams of a pod. netns is a descriptor of the pod's network

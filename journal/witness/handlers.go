@@ -16,9 +16,17 @@ import (
 	"github.com/lampause/lampause/internal/view/ids"
 )
 
-// ShareNetwork has the socket calls of the processes sent to the supervisor. It precedes Open.
+// ShareNetwork has the socket calls of the processes sent to the supervisor; only accept(2) for the zero pod, which has a
+// network namespace. It precedes Open.
 func ShareNetwork(w *Witness, pod netcall.Pod, supervisor netcall.Line) {
-	w.network = addresses.NewNetwork(pod, supervisor)
+	w.network = socketCalls{&addresses.Network{Pod: pod}, pod.Self.IsValid(), supervisor}
+}
+
+// socketCalls is what ShareNetwork has set.
+type socketCalls struct {
+	handler   *addresses.Network
+	onHost    bool
+	inherited netcall.Line
 }
 
 // intercept starts the layer with the handlers that the pod needs. files comes last, and may be nil. Unless that fails, it
@@ -26,8 +34,10 @@ func ShareNetwork(w *Witness, pod netcall.Pod, supervisor netcall.Line) {
 func (w *Witness) intercept(files intercept.Handler, installed func()) error {
 	overrule := new(exec.Handler)
 	handlers := []intercept.Handler{&w.status, overrule}
-	if w.network != nil {
-		handlers = append(handlers, w.network)
+	if w.network.onHost {
+		handlers = append(handlers, w.network.handler)
+	} else if w.network.handler != nil {
+		handlers = append(handlers, addresses.Accepts{Network: w.network.handler})
 	}
 	if w.Redirect != nil {
 		handlers = append(handlers, addresses.Redirect(w.Redirect))
@@ -39,19 +49,23 @@ func (w *Witness) intercept(files intercept.Handler, installed func()) error {
 	if files != nil {
 		handlers = append(handlers, files)
 	}
-	return w.layer.Start(intercept.Config{
+	err := w.layer.Start(intercept.Config{
 		Handlers: handlers, Editor: overrule, Watch: seenRules, Installed: installed, NewCall: w.pending.finish,
 		Report: func(err error) { w.outside.add(&w.outside.unseen, err.Error()) },
 	})
+	if err == nil && w.network.handler != nil {
+		err = w.network.handler.Connect(w.network.inherited)
+	}
+	return err
 }
 
 // Interception is the pid1.Interception of the witness. Where /proc does not count seccomp filters, it intercepts calls
 // even without a journal: else a checkpoint would miss the program's own.
 func (w *Witness) Interception() (first []unix.SockFilter, attach func(pid int) error) {
-	if !w.layer.Tried() && (w.network != nil || !kernel.SeccompCount.Available()) {
+	if !w.layer.Tried() && (w.network.onHost || !kernel.SeccompCount.Available()) {
 		_ = w.intercept(nil, func() {}) // where that is forbidden, so are the program's filters
 	}
-	if w.network != nil && !w.layer.Active() { // other users could reach its ports
+	if w.network.onHost && !w.layer.Active() { // other users could reach its ports
 		return intercept.Refuse(fmt.Errorf("intercept its socket calls, which a job without network namespaces needs (see lam doctor): %w", unix.EPERM))
 	}
 	return w.layer.Interception()

@@ -15,7 +15,6 @@ import (
 	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/internal/unmapped"
-	"github.com/lampause/lampause/internal/view/addresses"
 	"github.com/lampause/lampause/internal/view/stat"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -29,7 +28,7 @@ type Witness struct {
 	Masked []string
 
 	layer    intercept.Layer
-	network  *addresses.Network // nil unless ShareNetwork
+	network  socketCalls
 	status   stat.Handler
 	unmapped bool // there is a server for package ids
 

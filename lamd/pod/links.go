@@ -18,6 +18,7 @@ import (
 	"github.com/lampause/lampause/lamd/pod/mpi"
 	"github.com/lampause/lampause/lamd/pod/network"
 	"github.com/lampause/lampause/lamd/pod/record"
+	"github.com/lampause/lampause/lamd/pod/sockets"
 )
 
 // podLink connects a pod to the others: a network.Link, or a hostnet.Network. The former describes the methods.
@@ -42,21 +43,19 @@ func makeLink(s *supervisor, self job.PodAddress, out *os.File) (err error) {
 		s.events.Add(podapi.Event{Kind: record.Silent, Silence: &silence})
 	}, s.log)
 	if !spec.Spec.InHostNetwork() {
-		return nil
+		s.sockets, err = sockets.NewServer(nil)
+		return err
 	}
 	var servers []netip.AddrPort
 	if script := spec.Spec.Script; script != nil {
 		servers = script.Servers[self.Hostname]
 	}
-	s.onHost, err = hostnet.New(hostnet.Config{
+	s.onHost = hostnet.New(hostnet.Config{
 		Self: self, Book: spec.Book, Carry: carry, Servers: servers, Private: remote.Port, First: spec.Incarnation == 1 || spec.StartsAgain,
 		Hosts: spec.Spec.FirstHosts, Guards: guards(&spec.Spec), Warn: func(text string) { s.events.Warn(text) }, Log: s.log,
 	})
-	if err == nil {
-		s.link = s.onHost
-		pod, _ := s.onHost.ForInit()
-		s.suffix = pod.Suffix
-	}
+	s.link, s.suffix = s.onHost, s.onHost.ForInit().Suffix
+	s.sockets, err = sockets.NewServer(s.onHost)
 	return err
 }
 
@@ -80,9 +79,9 @@ func hostedStreams(s *supervisor) func(*stream.Streams) (*stream.Streams, error)
 	}
 	processes := func() []int { return slices.Collect(maps.Keys(s.procs.Everybody())) }
 	return func(plain *stream.Streams) (*stream.Streams, error) {
-		pod, _ := s.onHost.ForInit()
-		streams, sockets, err := plain.OnHost(pod.Self, s.onHost, processes, mpi.LoadedBy)
-		s.onHost.Keep(sockets)
+		pod := s.onHost.ForInit()
+		streams, table, err := plain.OnHost(pod.Self, s.onHost, processes, mpi.LoadedBy)
+		s.onHost.Keep(table)
 		return streams, err
 	}
 }

@@ -140,12 +140,11 @@ func startPod(t *testing.T, handler, dir string) *sandbox.Sandbox {
 	formattest.Must(t, err)
 	cfg := sandbox.Config{Cmd: sandbox.Command(t.Context(), exe, initWord, handler)}
 	if handler == "network" {
-		ours, theirs, err := netcall.Pair()
+		calls, err := netcall.NewServer()
 		formattest.Must(t, err)
 		cfg.Host = &sandbox.Host{Name: "pod", Network: &netcall.Pod{Self: named, All: []netip.Addr{named}}}
-		cfg.Calls = os.NewFile(uintptr(theirs), "calls")
-		defer cfg.Calls.Close()
-		go supervise(ours)
+		cfg.Calls = calls.File
+		go calls.Serve(t.Context(), func(c *netcall.Call) { go supervise(c) }) //nolint:errcheck // until the test ends
 	}
 	pod, err := sandbox.Launch(t.Context(), cfg)
 	formattest.Must(t, err)
@@ -198,29 +197,14 @@ func runIn(t *testing.T, pod *sandbox.Sandbox, dir string, argv ...string) strin
 	return string(text)
 }
 
-// supervise plays the supervisor of package netcall until init has ended.
-func supervise(calls netcall.Line) {
-	defer calls.Close()
-	for {
-		var q netcall.Request
-		fds, err := calls.Receive(&q)
-		if err != nil {
-			return
-		}
-		line, socket := netcall.Line(fds[0]), fds[1]
-		if !q.Sure {
-			_ = line.Send(netcall.Reply{Ready: true}) // else nothing is received
-			_, err = line.Receive(new(any))
-		}
-		reply, accepted := netcall.Reply{Errno: unix.ECANCELED}, -1
-		if err == nil {
-			reply, accepted = makeCall(q, socket)
-		}
-		_ = line.Send(reply, accepted) // the call may be cancelled
-		for _, fd := range []int{int(line), socket, accepted} {
-			_ = unix.Close(fd)
-		}
+// supervise plays the supervisor of package netcall.
+func supervise(c *netcall.Call) {
+	if err := c.Commit(); err != nil {
+		c.Fail(err)
+		return
 	}
+	reply, accepted := makeCall(c.Request, c.Socket)
+	c.Finish(reply, accepted, nil)
 }
 
 func makeCall(q netcall.Request, socket int) (reply netcall.Reply, accepted int) {

@@ -42,7 +42,7 @@ type Config struct {
 	Exits chan<- Exit
 	// KillLimit replaces the default bound of the wait for a killed init.
 	KillLimit time.Duration
-	// Calls is init's end of a netcall.Line, for Host.Network. It stays the caller's.
+	// Calls is a netcall.Server.File, for Host.Network. It stays the caller's.
 	Calls *os.File
 }
 

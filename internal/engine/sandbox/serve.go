@@ -44,7 +44,7 @@ type Host struct {
 	// (package remote), which is empty for other jobs.
 	Hosts   []remote.Host
 	Program string
-	// Network is set if the sandbox is in the network of its node, and Config.Calls serves its socket calls.
+	// Network is set if Config.Calls serves socket calls. It is the zero Pod unless the sandbox is in the network of its node.
 	Network *netcall.Pod
 }
 

@@ -12,61 +12,101 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// accept answers accept(2) and accept4(2).
-func (c *socketCall) accept() {
-	flags := 0
-	if c.NR == unix.SYS_ACCEPT4 {
-		flags = c.Int(3)
-	}
-	if flags&^(unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK) != 0 {
-		c.Return(0, unix.EINVAL)
-		return
-	}
-	reply, fd, ok := c.nextClient()
-	for began := time.Now(); ok && reply.Errno == unix.EAGAIN && !c.committed; {
-		if ok = c.awaitClient(began); ok {
-			reply, fd, ok = c.nextClient()
-		}
-	}
-	if !ok {
-		return
-	}
-	switch c.network.waited.Delete(c.TID); {
-	case reply.Errno == unix.EAGAIN: // another thread was faster
-		c.repeat()
-	case fd == none:
-		c.finish(0, cmp.Or(reply.Errno, unix.ENOBUFS))
-	default:
-		err := unix.SetNonblock(fd, flags&unix.SOCK_NONBLOCK != 0)
-		if err == nil && c.Args[1] != 0 {
-			err = c.writeAddress(c.Args[1], c.Args[2], formatAddress(c.family, reply.Addr))
-		}
-		if c.closeSocket(); err != nil {
-			_ = unix.Close(fd) // as the kernel would
-			c.finish(0, err)
-			return
-		}
-		c.GiveFD(fd, flags&unix.SOCK_CLOEXEC != 0)
-	}
+// Accepts is the handler for a pod with a network namespace. Once a checkpoint has taken connections out of a listener's
+// queue, the supervisor makes the calls of accept(2).
+type Accepts struct{ *Network }
+
+// Rules implements intercept.Handler.
+func (Accepts) Rules() []intercept.Rule {
+	return []intercept.Rule{intercept.On(unix.SYS_ACCEPT), intercept.On(unix.SYS_ACCEPT4)}
 }
 
-// nextClient asks for a connection. If there was only a stranger's, a program that may have polled must not be left waiting.
-func (c *socketCall) nextClient() (reply netcall.Reply, fd int, ok bool) {
+// Handle implements intercept.Handler.
+func (a Accepts) Handle(c *intercept.Call) bool {
+	return (c.NR == unix.SYS_ACCEPT || c.NR == unix.SYS_ACCEPT4) && a.supervisor.WantsAccepts() && a.Network.Handle(c)
+}
+
+// acceptCall is accept(2) or accept4(2).
+type acceptCall struct {
+	*socketCall
+	flags int
+	began time.Time
+}
+
+// decodeAccept leaves the calls that fail to the kernel.
+func (c *socketCall) decodeAccept() func() {
+	a := acceptCall{socketCall: c, began: time.Now()}
+	if c.NR == unix.SYS_ACCEPT4 {
+		a.flags = c.Int(3)
+	}
+	if a.flags&^(unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK) != 0 || c.identify() != "TCP" || !c.Thread.HasRoom() {
+		return nil
+	}
+	c.prompt = true
+	return a.requestClient
+}
+
+// requestClient asks the supervisor for a connection, if there may be one.
+func (c acceptCall) requestClient() {
 	if c.fetchSocket() == nil && c.network.accepting.Load() == 0 && isIdle(c.socket) {
-		return netcall.Reply{Errno: unix.EAGAIN}, none, true
+		c.retry()
+		return
 	}
 	c.SetReady(true)
 	c.network.accepting.Add(1)
-	if reply, fd, ok = c.ask(netcall.Request{Op: netcall.Accept, MPI: c.hasMPI()}); !ok {
-		return reply, fd, false
+	c.send(netcall.Request{Op: netcall.Accept, MPI: c.hasMPI()}, func(reply netcall.Reply, fd int, ok bool) {
+		c.network.accepting.Add(-1)
+		if c.SetReady(false); ok {
+			c.takeReply(reply, fd)
+		}
+	})
+}
+
+func (c acceptCall) takeReply(reply netcall.Reply, fd int) {
+	_, waited := c.network.waited.LoadAndDelete(c.TID)
+	if reply.Errno == unix.ECONNABORTED && !isIdle(c.socket) {
+		if c.committed = false; c.Uncommit() {
+			c.requestClient()
+		}
+		return
 	}
-	c.network.accepting.Add(-1)
-	c.SetReady(false)
+	// After only a stranger's connection, a program that may have polled must not be left waiting.
+	if reply.Errno == unix.EAGAIN || reply.Errno == unix.ECONNABORTED && (waited || !c.blocks()) {
+		c.retry()
+		return
+	}
+	if fd == none {
+		c.finish(0, cmp.Or(reply.Errno, unix.ENOBUFS))
+		return
+	}
+	var err error
+	if c.flags&unix.SOCK_NONBLOCK != 0 {
+		err = c.sys.SetFileFlags(fd, unix.O_NONBLOCK)
+	}
+	if err == nil && c.Args[1] != 0 {
+		err = c.writeAddress(c.Args[1], c.Args[2], formatAddress(c.family, reply.Addr))
+	}
+	if c.closeSocket(); err != nil {
+		_ = unix.Close(fd) // as the kernel would
+		c.finish(0, err)
+		return
+	}
+	c.GiveFD(fd, c.flags&unix.SOCK_CLOEXEC != 0)
+}
+
+func (c acceptCall) blocks() bool {
 	flags, _ := c.sys.FileFlags(c.socket) // it is open
-	if _, waited := c.network.waited.Load(c.TID); reply.Errno == unix.ECONNABORTED && (waited || flags&unix.O_NONBLOCK != 0) {
-		reply.Errno = unix.EAGAIN
+	return flags&unix.O_NONBLOCK == 0
+}
+
+// retry continues a call that has found no connection.
+func (c acceptCall) retry() {
+	if !c.blocks() {
+		c.finish(0, unix.EAGAIN)
+	} else if c.Uncommit() && c.Waits() {
+		c.committed = false
+		c.spawn(c.awaitClient)
 	}
-	return reply, fd, true
 }
 
 // isIdle reports whether a listener has no connection in its queue.
@@ -76,34 +116,25 @@ func isIdle(fd int) bool {
 	return err == nil && ready == 0
 }
 
-// askAgain is how often a waiting accept(2) looks for a connection that a killed process has taken out of the queue.
-const askAgain = 5 * time.Second
-
-// awaitClient waits as accept(2) would since began. It returns false if the call has ended instead.
-func (c *socketCall) awaitClient(began time.Time) bool {
-	flags, _ := c.sys.FileFlags(c.socket)                     // it is open
-	limit, _ := c.sys.SockTimeout(c.socket, unix.SO_RCVTIMEO) // likewise
-	for asked := time.Now(); flags&unix.O_NONBLOCK == 0 && (limit == 0 || time.Since(began).Microseconds() < limit); {
-		if c.network.waited.Store(c.TID, true); c.awaitsItself(time.Duration(limit) * time.Microsecond) {
-			return false
-		}
-		if ready, err := c.sys.Poll(c.socket, unix.POLLIN, int(intercept.LookEvery.Milliseconds())); ready != 0 || err != nil || time.Since(asked) > askAgain {
-			return true
+// awaitClient waits as accept(2) would.
+func (c acceptCall) awaitClient() {
+	micros, _ := c.sys.SockTimeout(c.socket, unix.SO_RCVTIMEO) // it is open
+	limit, expired, interrupted := time.Duration(micros)*time.Microsecond, unix.EAGAIN, proc.InterruptedTimed
+	if micros == 0 {
+		limit, expired, interrupted = time.Hour, proc.Restart, proc.Interrupted
+	}
+	if c.network.waited.Store(c.TID, true); c.AwaitInput(c.Int(0), limit, expired) {
+		return
+	}
+	for micros == 0 || time.Since(c.began) < limit {
+		if ready, err := c.sys.Poll(c.socket, unix.POLLIN, int(intercept.LookEvery.Milliseconds())); ready != 0 || err != nil {
+			c.requestClient()
+			return
 		}
 		if c.MustYield() {
-			c.yield(proc.Interrupted)
-			return false
+			c.yield(interrupted)
+			return
 		}
 	}
 	c.finish(0, unix.EAGAIN)
-	return false
-}
-
-// awaitsItself asks the caller to wait and repeat its call, and reports whether it does. limit may be 0 for none.
-func (c *socketCall) awaitsItself(limit time.Duration) bool {
-	expired := unix.EAGAIN
-	if limit == 0 {
-		limit, expired = askAgain, proc.Restart
-	}
-	return c.AwaitInput(c.Int(0), limit, expired)
 }

@@ -22,18 +22,19 @@ import (
 // Network is the handler for a pod without a network namespace, whose socket calls the supervisor makes.
 type Network struct {
 	netcall.Pod
-	supervisor netcall.Line
+	supervisor *netcall.Client
 	place      atomic.Pointer[netcall.Reply] // to netcall.Interface
 	waited     sync.Map                      // ids of the threads whose accept(2) has had to wait
 	inMPI      sync.Map                      // thread id -> what hasMPI has found
-	accepting  atomic.Int32                  // calls that have been, or are, with the supervisor without a reply: it may hold a connection
+	accepting  atomic.Int32                  // calls with the supervisor, which may have taken a connection out of its queue for them
 	plain      sync.Map                      // devices and inodes; see notePlain
 	plainCount atomic.Uint32
 }
 
-// NewNetwork returns a handler that sends socket calls to the supervisor.
-func NewNetwork(pod netcall.Pod, supervisor netcall.Line) *Network {
-	return &Network{Pod: pod, supervisor: supervisor}
+// Connect precedes the first call.
+func (n *Network) Connect(inherited netcall.Line) (err error) {
+	n.supervisor, err = netcall.Dial(inherited, intercept.LookEvery)
+	return err
 }
 
 // Rules announce the calls that name addresses.
@@ -62,17 +63,7 @@ func (n *Network) Handle(call *intercept.Call) bool {
 	if answer == nil {
 		return false
 	}
-	c.Call = c.Detach()
-	go func() { // ends when the call is answered or interrupted
-		defer func() {
-			if why := recover(); why != nil { // the end of init would end the job
-				c.finish(0, unix.EIO)
-			}
-			c.closeSocket()
-			c.Close()
-		}()
-		answer()
-	}()
+	c.start(answer)
 	return true
 }
 
@@ -93,9 +84,7 @@ func (c *socketCall) decode() func() {
 			return func() { c.forward(netcall.Request{Op: netcall.Listen, Backlog: c.Int(1)}) }
 		}
 	case unix.SYS_ACCEPT, unix.SYS_ACCEPT4:
-		if c.identify() == "TCP" && c.Thread.HasRoom() { // else it fails
-			return c.accept
-		}
+		return c.decodeAccept()
 	case unix.SYS_GETSOCKNAME, unix.SYS_GETPEERNAME:
 		if c.network.isPlain(c.Call) {
 			return nil
@@ -149,7 +138,7 @@ func (c *socketCall) decodeAddressed(pointer uint64, size int) func() {
 	case c.NR == unix.SYS_BIND && (ofPod || protocol == "TCP"):
 		q.Op = netcall.Bind
 	case c.NR == unix.SYS_CONNECT && (ofPod || protocol == "TCP" && (at.Addr().IsLoopback() || at.Addr().IsUnspecified())):
-		q.Op = netcall.Connect
+		q.Op, c.prompt = netcall.Connect, protocol == "TCP"
 		return func() { q.MPI = c.hasMPI(); c.forward(q) }
 	case ofPod:
 		q.Op = netcall.Datagram
@@ -187,9 +176,11 @@ func (c *socketCall) withOwnName(name string) {
 
 // forward answers a call that returns nothing.
 func (c *socketCall) forward(q netcall.Request) {
-	if reply, _, ok := c.ask(q); ok {
-		c.conclude(reply)
-	}
+	c.send(q, func(reply netcall.Reply, _ int, ok bool) {
+		if ok {
+			c.conclude(reply)
+		}
+	})
 }
 
 func (c *socketCall) conclude(reply netcall.Reply) {

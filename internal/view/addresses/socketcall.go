@@ -2,6 +2,7 @@ package addresses
 
 import (
 	"errors"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -13,19 +14,68 @@ import (
 
 const none = -1
 
-// socketCall is a call that a goroutine of its own answers.
+// socketCall is a detached call. It is answered in steps, one after the other, each in any goroutine.
 type socketCall struct {
 	*intercept.Call
 	network   *Network
 	sys       *kernel.Sys
 	family    int
-	socket    int  // our duplicate of the first argument, or none
-	committed bool // see commit
+	socket    int          // our duplicate of the first argument, or none
+	committed bool         // see commit
+	prompt    bool         // no step waits, unless it has a goroutine of its own
+	steps     atomic.Int32 // that have not ended
 }
 
-// ask has the supervisor make a call, and returns the descriptor that comes with the reply. ok is false if the call has
-// ended instead.
+// start detaches the call, and begins its first step.
+func (c *socketCall) start(first func()) {
+	c.prompt = c.prompt && c.PassesFDs() && c.Thread.AsInit(c.fetchSocket) == nil
+	c.Call = c.Detach()
+	c.steps.Add(1)
+	c.proceed(first)
+}
+
+// proceed begins a step that has been counted.
+func (c *socketCall) proceed(step func()) {
+	if c.prompt {
+		c.run(step)
+	} else {
+		go c.run(step) // ends when the call is answered or interrupted
+	}
+}
+
+// spawn begins a step that may wait. The step that calls it must then return.
+func (c *socketCall) spawn(step func()) {
+	c.steps.Add(1)
+	go c.run(step) // as in proceed
+}
+
+func (c *socketCall) run(step func()) {
+	defer func() {
+		if why := recover(); why != nil { // the end of init would end the job
+			c.finish(0, unix.EIO)
+		}
+		if c.steps.Add(-1) == 0 {
+			c.closeSocket()
+			c.Close()
+		}
+	}()
+	step()
+}
+
+// ask is send for a step that may wait.
 func (c *socketCall) ask(q netcall.Request) (reply netcall.Reply, fd int, ok bool) {
+	answered := make(chan struct{})
+	c.send(q, func(r netcall.Reply, got int, open bool) {
+		reply, fd, ok = r, got, open
+		close(answered)
+	})
+	<-answered
+	return reply, fd, ok
+}
+
+// send has the supervisor make a call. The next step gets the reply and the descriptor that comes with it; ok is false if the
+// call has ended instead. The step that calls send must then return.
+func (c *socketCall) send(q netcall.Request, next func(reply netcall.Reply, fd int, ok bool)) {
 	changes := q.Op == netcall.Bind || q.Op == netcall.Listen
 	var err error
 	if q.Op != netcall.Interface {
@@ -37,50 +87,24 @@ func (c *socketCall) ask(q netcall.Request) (reply netcall.Reply, fd int, ok boo
 		c.finish(0, err)
 	}
 	if err != nil || changes && !c.commit() {
-		return reply, none, false
+		next(netcall.Reply{}, none, false)
+		return
 	}
 	q.Sure = c.GetsAnswer()
-	line, err := c.network.supervisor.Call(q, c.socket)
-	if err == nil {
-		defer line.Close()
-	}
-	for err == nil {
-		for !line.Await(intercept.LookEvery) {
-			if !c.committed && c.MustYield() {
-				_ = unix.Shutdown(int(line), unix.SHUT_WR) // the reply follows at once
-			}
-		}
-		reply = netcall.Reply{}
-		var fds [2]int
-		if fds, err = line.Receive(&reply); err == nil && reply.Errno == unix.ECANCELED {
-			c.yield(proc.Restart)
-			return reply, none, false
-		}
-		if err == nil && !reply.Ready {
-			c.network.notePlain(reply, fds[0], c.socket)
-			return reply, fds[0], true
-		}
-		if !c.commit() {
-			return reply, none, false
-		}
-		if err == nil {
-			err = line.Send(nil)
-		}
-	}
-	c.finish(0, unix.ENOBUFS) // one of the two is out of descriptors, or the pod ends
-	return reply, none, false
-}
-
-// repeat ends a committed call that has had no effect. A socket that blocks must not return EAGAIN.
-func (c *socketCall) repeat() {
-	flags, _ := c.sys.FileFlags(c.socket) // it is open
-	switch {
-	case flags&unix.O_NONBLOCK != 0:
-		c.finish(0, unix.EAGAIN)
-	case c.Uncommit():
-		c.committed = false
-		c.accept()
-	}
+	c.steps.Add(1)
+	c.network.supervisor.Call(q, c.socket, netcall.Caller{
+		MustYield: func() bool { return !c.committed && c.MustYield() },
+		Commit:    c.commit,
+		Done: func(reply netcall.Reply, fd int) {
+			c.proceed(func() {
+				c.network.notePlain(reply, fd, c.socket)
+				if reply.Errno == unix.ECANCELED && c.Uncommit() {
+					c.yield(proc.Restart)
+				}
+				next(reply, fd, reply.Errno != unix.ECANCELED)
+			})
+		},
+	})
 }
 
 // closeSocket precedes the answer, after which the caller may close its own descriptor.

@@ -33,7 +33,7 @@ import (
 	"github.com/lampause/lampause/process"
 )
 
-// Config is what an Engine needs. All fields but Hosted and Identities are required.
+// Config is what an Engine needs. All fields but Hosted, Queues and Identities are required.
 type Config struct {
 	Pod       podapi.PodSpec
 	Ranks     func() []Rank
@@ -49,6 +49,7 @@ type Config struct {
 
 	// Hosted makes the streams of a pod without a network namespace.
 	Hosted func(*stream.Streams) (*stream.Streams, error)
+	Queues *stream.Queues
 
 	Identities func() (*fileid.Table, error) // as in pause.Config
 }
@@ -124,6 +125,9 @@ func New(cfg Config) (*Engine, error) {
 	streams, err := cfg.streams()
 	if err != nil {
 		return nil, errors.Join(err, images.Close())
+	}
+	if cfg.Queues != nil {
+		streams = streams.WithQueues(cfg.Queues)
 	}
 	files := journal.Config{Dirs: p.Spec.FilesDirs, Key: p.Spec.FilesKey}
 	var sharedDir func() string

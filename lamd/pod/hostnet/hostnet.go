@@ -17,14 +17,11 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"sync"
 
 	"github.com/rs/zerolog"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/netcall"
@@ -55,37 +52,27 @@ type Network struct {
 	sys     *kernel.Sys
 	sockets *stream.Hosted
 	pod     netcall.Pod
-	calls   netcall.Line
-	init    *os.File           // the other end of calls
 	made    chan *frames.Peers // for Run
 
 	warnOnce sync.Once
 
-	mu      sync.Mutex // guards below
-	self    job.PodAddress
-	book    []job.PodAddress
-	link    string
-	peers   *frames.Peers       // nil before Connect
-	lines   map[string]*line    // by the MAC of the other pod
-	waiting map[uint64]*arrival // by the cookie of their listener
+	mu    sync.Mutex // guards below
+	self  job.PodAddress
+	book  []job.PodAddress
+	link  string
+	peers *frames.Peers    // nil before Connect
+	lines map[string]*line // by the MAC of the other pod
 
 	services map[uint16]bool // see services.go
 }
 
 // New returns the network of a pod. Keep has to follow, and then Run.
-//
-// Expected errors: EMFILE.
-func New(cfg Config) (*Network, error) {
-	ours, theirs, err := netcall.Pair()
-	if err != nil {
-		return nil, fmt.Errorf("line to pod-init: %w", err)
-	}
-	n := &Network{
-		cfg: cfg, sys: kernel.New(nil), calls: ours, init: os.NewFile(uintptr(theirs), "calls"), made: make(chan *frames.Peers, 1), //nolint:gosec // a descriptor
+func New(cfg Config) *Network {
+	return &Network{
+		cfg: cfg, sys: kernel.New(nil), made: make(chan *frames.Peers, 1),
 		pod:  netcall.Pod{Table: netnames.NewTable(cfg.Self, cfg.Book, cfg.Hosts), Suffix: "." + rand.Text(), Guards: cfg.Guards},
-		self: cfg.Self, book: cfg.Book, lines: map[string]*line{}, waiting: map[uint64]*arrival{}, services: map[uint16]bool{},
+		self: cfg.Self, book: cfg.Book, lines: map[string]*line{}, services: map[uint16]bool{},
 	}
-	return n, nil
 }
 
 // Keep gives the network its table of sockets.
@@ -95,7 +82,7 @@ func (n *Network) Keep(sockets *stream.Hosted) {
 }
 
 // ForInit returns what pod-init needs.
-func (n *Network) ForInit() (*netcall.Pod, *os.File) { return &n.pod, n.init }
+func (n *Network) ForInit() *netcall.Pod { return &n.pod }
 
 // Interface returns the name of the host's interface, after Connect.
 func (n *Network) Interface() string {
@@ -150,9 +137,6 @@ func (n *Network) Book() []job.PodAddress {
 func (n *Network) Move(book []job.PodAddress) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for listener, a := range n.waiting {
-		n.discard(listener, a)
-	}
 	if len(book) == 0 {
 		return nil
 	}
@@ -193,17 +177,12 @@ func (n *Network) Join(ctx context.Context, pod netip.Addr, name string) (int, e
 	return peers.Join(ctx, pod, name)
 }
 
-// Run serves pod-init and the other pods until ctx ends.
+// Run serves the other pods until ctx ends.
 func (n *Network) Run(ctx context.Context) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return n.serveCalls(ctx) })
-	g.Go(func() error {
-		select {
-		case peers := <-n.made:
-			return peers.Run(ctx)
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	})
-	return g.Wait()
+	select {
+	case peers := <-n.made:
+		return peers.Run(ctx)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

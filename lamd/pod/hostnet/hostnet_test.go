@@ -5,7 +5,10 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
@@ -16,6 +19,7 @@ import (
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"
+	"github.com/lampause/lampause/lamd/pod/sockets"
 )
 
 // testPod plays pod-init for a pod on the loopback, whose only peer never answers.
@@ -23,6 +27,8 @@ type testPod struct {
 	*Network
 	t           *testing.T
 	self, other netip.Addr
+	client      *netcall.Client
+	yields      atomic.Bool // callers have a signal pending
 }
 
 func newTestPod(t *testing.T, private uint16) *testPod {
@@ -33,20 +39,22 @@ func newTestPod(t *testing.T, private uint16) *testPod {
 	book := []job.PodAddress{
 		{IP: p.self, MAC: "a", Host: netip.MustParseAddr("127.0.0.1")}, {Pod: 1, IP: p.other, MAC: "b", Host: netip.MustParseAddr("127.0.0.2")},
 	}
-	p.Network, err = New(Config{Self: book[0], Book: book, Carry: frames.Config{Pod: dir, Lamd: dir}, Private: private, First: true, Warn: func(string) {}})
+	p.Network = New(Config{Self: book[0], Book: book, Carry: frames.Config{Pod: dir, Lamd: dir}, Private: private, First: true, Warn: func(string) {}})
+	server, err := sockets.NewServer(p.Network)
 	formattest.Must(t, err)
-	_, sockets, err := stream.New(kernel.New(nil), -1, zerolog.Nop()).OnHost(p.self, p, func() []int { return nil }, func(int) bool { return false })
-	p.Keep(sockets)
+	p.client, err = netcall.Dial(netcall.Line(server.File.Fd()), time.Millisecond)
+	formattest.Must(t, err)
+	streams, table, err := stream.New(kernel.New(nil), -1, zerolog.Nop()).OnHost(p.self, p, func() []int { return nil }, func(int) bool { return false })
+	streams.WithQueues(server.Queues)
+	p.Keep(table)
 	formattest.Must(t, err, p.Connect("link"))
 	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = p.Run(ctx)
-	}()
+	var running sync.WaitGroup
+	running.Go(func() { _ = p.Run(ctx) })
+	running.Go(func() { _ = server.Run(ctx) })
 	t.Cleanup(func() {
 		cancel()
-		<-done
+		running.Wait()
 		_ = p.Move(book[:1])
 	})
 	return p
@@ -59,19 +67,23 @@ func (p *testPod) socket(kind int) int {
 	return fd
 }
 
-func (p *testPod) begin(op netcall.Op, fd int, to netip.AddrPort) netcall.Line {
-	line, err := netcall.Line(p.init.Fd()).Call(netcall.Request{Op: op, Addr: to, Backlog: 8, Sure: true}, fd)
-	formattest.Must(p.t, err)
-	p.t.Cleanup(line.Close)
-	return line
+func (p *testPod) begin(op netcall.Op, fd int, to netip.AddrPort) <-chan netcall.Reply {
+	replied := make(chan netcall.Reply, 1)
+	p.client.Call(netcall.Request{Op: op, Addr: to, Backlog: 8, Sure: true}, fd, netcall.Caller{
+		MustYield: p.yields.Load,
+		Done: func(reply netcall.Reply, accepted int) {
+			_ = unix.Close(accepted)
+			replied <- reply
+		},
+	})
+	return replied
 }
 
 // want makes a call, and checks its errno.
 func (p *testPod) want(errno unix.Errno, op netcall.Op, fd int, to netip.AddrPort) (reply netcall.Reply) {
 	p.t.Helper()
-	fds, err := p.begin(op, fd, to).Receive(&reply)
-	if _ = unix.Close(fds[0]); err != nil || reply.Errno != errno {
-		p.t.Fatalf("%s %v: %+v, %v; want %v", op, to, reply, err, errno)
+	if reply = <-p.begin(op, fd, to); reply.Errno != errno {
+		p.t.Fatalf("%s %v: %+v; want %v", op, to, reply, errno)
 	}
 	return reply
 }
@@ -118,15 +130,14 @@ func TestServiceKeepsItsPort(t *testing.T) {
 func TestConnectWaitsForItsPod(t *testing.T) {
 	p := newTestPod(t, 1)
 	fd := p.socket(unix.SOCK_STREAM)
-	line := p.begin(netcall.Connect, fd, netip.AddrPortFrom(p.other, 7000))
-	if line.Await(10 * firstPause) {
+	replied := p.begin(netcall.Connect, fd, netip.AddrPortFrom(p.other, 7000))
+	if time.Sleep(10 * firstPause); len(replied) > 0 {
 		t.Fatal("the call has ended")
 	}
-	formattest.Must(t, unix.Shutdown(int(line), unix.SHUT_WR))
-	var reply netcall.Reply
-	_, err := line.Receive(&reply)
-	if info, _ := p.sys.TCPInfo(fd); err != nil || reply.Errno != unix.ECANCELED || info.State != unix.BPF_TCP_CLOSE {
-		t.Errorf("%+v, %v, state %d", reply, err, info.State)
+	p.yields.Store(true)
+	reply := <-replied
+	if info, _ := p.sys.TCPInfo(fd); reply.Errno != unix.ECANCELED || info.State != unix.BPF_TCP_CLOSE {
+		t.Errorf("%+v, state %d", reply, info.State)
 	}
 }
 

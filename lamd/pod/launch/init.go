@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/netcall"
 	"github.com/lampause/lampause/internal/pid1"
 )
 
@@ -50,9 +51,10 @@ func (p *Processes) startInit(ctx context.Context) (*sandbox.Sandbox, error) {
 			return nil, err
 		}
 	}
-	var calls *os.File
 	if p.cfg.Shared != nil {
-		host.Network, calls = p.cfg.Shared.ForInit()
+		host.Network = p.cfg.Shared.ForInit()
+	} else if p.cfg.Calls != nil {
+		host.Network = new(netcall.Pod)
 	}
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", initArgs()...)
 	cmd.Env = kernel.PassWithout("GOMAXPROCS=4", "HOME=/", "PATH=/usr/local/bin:/usr/bin:/bin")
@@ -65,7 +67,7 @@ func (p *Processes) startInit(ctx context.Context) (*sandbox.Sandbox, error) {
 	}
 	init, err := sandbox.Launch(ctx, sandbox.Config{
 		Spec: sandbox.Spec{Host: host, Binds: []sandbox.Bind{{Source: p.cfg.TmpDir, Target: podTmp}}, Covers: p.covers(), Masked: masked, Home: homeIn(p.cfg.Spec.Env), Confine: true},
-		Cmd:  cmd, Owner: new(sandbox.Owner(p.cfg.Owner)), Exits: p.exits, KillLimit: initGone, Calls: calls,
+		Cmd:  cmd, Owner: new(sandbox.Owner(p.cfg.Owner)), Exits: p.exits, KillLimit: initGone, Calls: p.cfg.Calls,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("pod-init did not start: %w (see %s)", err, log.Name())

@@ -25,7 +25,7 @@ import (
 	"github.com/lampause/lampause/process/wishes"
 )
 
-// Config is what the processes of a pod need. All fields but Alarm, Overdue, Files and Shared are required.
+// Config is what the processes of a pod need. All fields but Alarm, Overdue, Files, Shared and Calls are required.
 type Config struct {
 	Spec     *job.Spec
 	Local    []job.Rank // ranks of this pod
@@ -48,11 +48,12 @@ type Config struct {
 	Warn    func(text string) // tells the user
 	Log     zerolog.Logger
 	Shared  SharedNetwork // nil if the pod has a network namespace
+	Calls   *os.File      // netcall.Server.File
 }
 
 // SharedNetwork is that of a pod in the network of its host, as hostnet.Network.
 type SharedNetwork interface {
-	ForInit() (*netcall.Pod, *os.File)
+	ForInit() *netcall.Pod
 	Interface() string
 }
 

@@ -1,0 +1,77 @@
+// Package sockets serves the socket calls that pod-init intercepts. In every network it answers accept(2) from
+// stream.Queues; package hostnet has the other calls.
+package sockets
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/netip"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/internal/stream"
+)
+
+// Network is that of a pod in the hosts' network, as hostnet.Network.
+type Network interface {
+	Serve(*netcall.Call)
+	FindCaller(from, to netip.AddrPort, found func(*stream.Caller))
+}
+
+// Server serves one pod. Safe for concurrent use.
+type Server struct {
+	*netcall.Server
+	Queues *stream.Queues
+
+	network Network
+}
+
+// NewServer returns a server whose Queues have to go to the pod's stream.Streams. network is nil for a pod with a network
+// namespace.
+//
+// Expected errors: EMFILE.
+func NewServer(network Network) (*Server, error) {
+	calls, err := netcall.NewServer()
+	if err != nil {
+		return nil, err
+	}
+	s := &Server{Server: calls, Queues: &stream.Queues{RequestAccepts: calls.RequestAccepts}, network: network}
+	if network != nil {
+		s.Queues.FindCaller = network.FindCaller
+	}
+	return s, nil
+}
+
+// Run answers pod-init until ctx ends.
+func (s *Server) Run(ctx context.Context) error {
+	return s.Serve(ctx, func(c *netcall.Call) {
+		if c.Op == netcall.Accept {
+			s.accept(c)
+		} else {
+			s.network.Serve(c)
+		}
+	})
+}
+
+// accept ends a call with the listener's next connection. A stranger's is reset, and gives ECONNABORTED.
+func (s *Server) accept(c *netcall.Call) {
+	next, err := s.Queues.Peek(c.Socket)
+	if next == nil {
+		c.Fail(cmp.Or[error](err, unix.EAGAIN))
+		return
+	}
+	cancel := func() { c.Fail(errors.Join(context.Canceled, s.Queues.Leave(c.Socket, next))) }
+	resume := c.Suspend(cancel)
+	next.AfterCheck(func() {
+		resume(func() {
+			if !next.IsStranger() && c.Commit() != nil {
+				cancel()
+				return
+			}
+			got, err := s.Queues.Take(c.Socket, next, c.MPI)
+			c.Finish(netcall.Reply{Addr: got.Peer, Plain: got.Plain}, got.FD, err)
+		})
+	})
+}
