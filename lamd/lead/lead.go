@@ -3,7 +3,7 @@
 // The decisions are those of scheduler/conduct, a pure core. For each term one
 // goroutine drives it (term.go). Its actions are carried out in goroutines of their
 // own (act.go), through the relay where many nodes are asked (asks.go). Other daemons
-// report to the leader and ask it for leases (serve.go).
+// report to the leader and ask it for leases (serve.go), which do not wait for that goroutine (renew.go).
 package lead
 
 import (

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -28,6 +29,7 @@ type term struct {
 	progress progress
 	contacts *contacts
 	clock    wakeClock
+	verdicts atomic.Pointer[[]scheduler.NodeRef] // conduct.Leader.Verdicts; nil until the core has served its queue once
 
 	exchanges map[conduct.Ticket]*exchange // by conduct.BarrierAnswer.Round; only for the goroutine of the core
 
@@ -52,6 +54,11 @@ func newTerm(number uint64, a *actor, drop func(conduct.Drop), log zerolog.Logge
 func (t *term) post(f func(*conduct.Leader) []conduct.Action) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	return t.postLocked(f)
+}
+
+// postLocked is post for a caller that holds mu.
+func (t *term) postLocked(f func(*conduct.Leader) []conduct.Action) bool {
 	if t.ended {
 		return false
 	}
@@ -105,13 +112,14 @@ func (t *term) run(ctx context.Context, cfg conduct.Config, state func() *schedu
 			return
 		case <-after(st.Index):
 			st = state()
-			t.carryOut(ctx, &jobs, core.Step(t.now(), conduct.Committed{State: st}))
+			t.event(conduct.Committed{State: st}) // behind the leases that were granted before, see renewAtOnce
 		case <-timer.C:
 			t.carryOut(ctx, &jobs, core.Step(t.now(), conduct.Tick{}))
 		case <-t.wake:
 			for _, f := range t.take() {
 				t.carryOut(ctx, &jobs, f(core))
 			}
+			t.verdicts.Store(new(core.Verdicts()))
 		}
 	}
 }
@@ -297,11 +305,6 @@ func look[T any](ctx context.Context, t *term, at func(*conduct.Leader) T) (T, e
 	case <-ctx.Done():
 		return none, ctx.Err()
 	}
-}
-
-// renew asks the core whether a node's leases may be renewed.
-func (t *term) renew(ctx context.Context, node scheduler.NodeRef) (bool, error) {
-	return look(ctx, t, func(c *conduct.Leader) bool { return c.Renew(t.now(), node) })
 }
 
 // suspects lists the nodes under suspicion.

@@ -214,6 +214,11 @@ func TestFences(t *testing.T) {
 		"never had a lease from this leader": {func(w *watched) { die(w, "n3") }, 0},
 		"a lease, then dead":                 {func(w *watched) { w.l.Renew(w.now, life("n3", 1)); die(w, "n3") }, 10*time.Second + lease},
 		"an old lease":                       {func(w *watched) { w.l.Renew(8*time.Second, life("n3", 1)); die(w, "n3") }, 8*time.Second + lease},
+		"a lease that overtook a verdict": {func(w *watched) {
+			w.tell(Evidence{Node: life("n3", 1)})
+			w.l.RecordLease(w.now, life("n3", 1))
+			die(w, "n3")
+		}, 10*time.Second + lease},
 		"a supervisor was started": {func(w *watched) {
 			w.l.guard.started(life("n3", 1))
 			die(w, "n3")

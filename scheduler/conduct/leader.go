@@ -197,6 +197,26 @@ func (l *Leader) Renew(now time.Duration, node scheduler.NodeRef) bool {
 	return l.st != nil && l.guard.renew(node)
 }
 
+// RecordLease takes note of a lease that the driver has granted without waiting for Renew. It should grant none to the
+// nodes of Verdicts, whose replacements would have to wait for it.
+//
+// Precondition: that of Renew; no Committed has had the death of the node yet.
+func (l *Leader) RecordLease(now time.Duration, node scheduler.NodeRef) {
+	l.Renew(now, node)
+	l.guard.grants[node] = l.now // even if Renew would have refused it
+}
+
+// Verdicts returns the nodes that are about to be declared dead, in no order.
+func (l *Leader) Verdicts() []scheduler.NodeRef {
+	var out []scheduler.NodeRef
+	for ref, d := range l.guard.doubts {
+		if d.verdict {
+			out = append(out, ref)
+		}
+	}
+	return out
+}
+
 // calm is how far away the next checkpoint must be for a leader to hand over.
 const calm = time.Second
 
