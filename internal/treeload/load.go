@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
@@ -24,6 +25,8 @@ type Load struct {
 	Common map[string]json.RawMessage     `json:"common,omitempty"` // fields of bodies
 	Lists  *ranges                        `json:"lists,omitempty"`
 	Parts  map[job.NodeID]json.RawMessage `json:"parts"` // lists of part
+
+	head func() ([]byte, error) // of a decoded load: its JSON up to the value of Parts
 }
 
 // Part is what one node is asked for.
@@ -222,20 +225,26 @@ func (p *Part) complete(common map[string]json.RawMessage) error {
 }
 
 // Narrow returns a message that names only the nodes of its interval, and has only their parts of l. Their tree
-// keeps its shape, with the receiver as its root.
+// keeps its shape, with the receiver as its root. What is common grows with the job, and is encoded once for all messages.
+//
+// Precondition: l comes from Decode.
 func (l *Load) Narrow(m tree.Message) (tree.Message, error) {
 	all, root := m.View.Nodes, max(slices.Index(m.View.Nodes, m.Root), 0)
-	share := Load{Common: l.Common, Lists: l.Lists, Parts: make(map[job.NodeID]json.RawMessage, m.Hi-m.Lo)}
+	share := make(map[job.NodeID]json.RawMessage, m.Hi-m.Lo)
 	nodes := make([]job.NodeID, m.Hi-m.Lo)
 	for i := range nodes {
 		nodes[i] = all[(root+m.Lo+i)%len(all)]
 		if part, ok := l.Parts[nodes[i]]; ok {
-			share.Parts[nodes[i]] = part
+			share[nodes[i]] = part
 		}
 	}
 	m.View.Nodes, m.Root, m.Lo, m.Hi, m.Skip = nodes, nodes[0], 0, len(nodes), nil // those skipped come before Lo
-	var err error
-	m.Payload, err = json.Marshal(share)
+	head, err := l.head()
+	if err != nil {
+		return m, err
+	}
+	parts, err := json.Marshal(share)
+	m.Payload = slices.Concat(head, parts, []byte("}"))
 	return m, err
 }
 
@@ -245,5 +254,9 @@ func Decode(payload json.RawMessage) (*Load, error) {
 	if err := json.Unmarshal(payload, &l); err != nil {
 		return nil, fmt.Errorf("message of the tree: %w", err)
 	}
+	l.head = sync.OnceValues(func() ([]byte, error) {
+		text, err := json.Marshal(Load{Common: l.Common, Lists: l.Lists})
+		return bytes.TrimSuffix(text, []byte("null}")), err
+	})
 	return &l, nil
 }

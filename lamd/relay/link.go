@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
+	"slices"
 	"sync"
 	"time"
 
@@ -44,7 +45,7 @@ func (h *httpLink) send(ctx context.Context, to job.NodeID, in request) (tree.Re
 	if err != nil {
 		return tree.Reply{}, err
 	}
-	body, err := json.Marshal(in)
+	body, err := in.encode()
 	if err != nil {
 		return tree.Reply{}, fmt.Errorf("encode message: %w", err)
 	}
@@ -77,6 +78,19 @@ func (h *httpLink) send(ctx context.Context, to job.NodeID, in request) (tree.Re
 		return tree.Reply{}, fmt.Errorf("node %s: decode reply: %w", to, err)
 	}
 	return out, nil
+}
+
+// encode is json.Marshal, but copies the payload unread. Checking megabytes for all children at once would take every
+// core from the leases.
+func (in request) encode() ([]byte, error) {
+	payload := in.Message.Payload
+	in.Message.Payload = nil
+	text, err := json.Marshal(in)
+	if err != nil || len(payload) == 0 {
+		return text, err
+	}
+	const start = len(`{"message":{`)
+	return slices.Concat(text[:start], []byte(`"payload":`), payload, []byte(","), text[start:]), nil
 }
 
 // watch gives a request up when the node has not taken it in time. The function that
