@@ -329,6 +329,7 @@ func (d *Daemon) serve(ctx context.Context) error {
 func (d *Daemon) control(jobs http.Handler, sheet *metrics.Metrics) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+podapi.PathBarrier, d.node.RelayBarrier)
+	mux.HandleFunc("POST "+podapi.PathPair, d.node.RelayPairing)
 	mux.HandleFunc("POST /v1/nodes/{node}/leave", d.halt.serveLeave)
 	mux.HandleFunc("POST /v1/halt", d.halt.serveAll)
 	mux.Handle("GET "+metrics.Path, sheet.ForCaller())

@@ -80,7 +80,7 @@ func (j *Job) Exposed() string {
 // Plain removes the names of checkpoint steps from an error that went through several layers, and makes it
 // one line: users only need to know what failed and where.
 func Plain(reason string) string {
-	steps := []string{"prepare", "freeze", "capture-send", "capture-recv", "resume", "write", "pause", "refused"}
+	steps := []string{"prepare", "freeze", "capture-send", "capture-recv", "pair", "resume", "write", "pause", "refused"}
 	var parts []string
 	for line := range strings.Lines(reason) {
 		words := strings.Split(strings.TrimSpace(line), ": ")

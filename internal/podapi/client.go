@@ -8,7 +8,7 @@ import (
 )
 
 // Client returns a client that sends every request to a unix socket: that of a supervisor or, for
-// PathBarrier, that of its lamd.
+// PathBarrier and PathPair, that of its lamd.
 func Client(socket string) *http.Client {
 	d := &net.Dialer{Timeout: 2 * time.Second}
 	return &http.Client{Transport: &http.Transport{

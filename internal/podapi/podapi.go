@@ -25,8 +25,8 @@ import (
 // lamd and supervisors send each other; TestPodProtocol in internal/check/compat checks that. Paths keep their "/v1".
 //
 // Releases up to 2683f688 all state 1, although they differ. Version 2 is what 2683f688 speaks. Version 3 adds
-// Event.Loss.
-const Version = 3
+// Event.Loss, and version 4 the pairing among pods.
+const Version = 4
 
 // OldestVersion is the oldest protocol whose supervisors this lamd can drive.
 const OldestVersion = 2
@@ -94,8 +94,9 @@ const (
 	OpPrepare     Op = "prepare"      // ask these programs; all ranks run on
 	OpFreeze      Op = "freeze"       // stop all ranks; answer: Bytes, about how much memory they have
 	OpCaptureSend Op = "capture-send" // copy send queues; starts copying memory
-	OpCaptureRecv Op = "capture-recv" // copy receive queues; waits for memory; answer: Marks
-	OpResume      Op = "resume"       // let the ranks go on; Peers are given
+	OpCaptureRecv Op = "capture-recv" // copy receive queues; waits for memory; answer: Sum or Marks
+	OpPair        Op = "pair"         // compare connections with the other pods; only if the Sums of all pods do not add up to 0
+	OpResume      Op = "resume"       // let the ranks go on; Peers are given, unless the pods pair
 	OpWrite       Op = "write"        // image to local store, fsync; answer: Written
 	OpCommit      Op = "commit"       // the log committed Epoch: write COMMITTED, drop the backing of the previous one
 	OpAbandon     Op = "abandon"      // the checkpoint is void: resume if frozen, drop backing and files of Epoch
@@ -147,6 +148,7 @@ type PhaseRequest struct {
 	// Rollback only sets the connections anew.
 	Live bool `json:"live,omitempty"`
 
+	Pairs      bool `json:"pairs,omitempty"`       // CaptureRecv: the pods pair their connections among themselves, as all of them can
 	Leaves     bool `json:"leaves,omitempty"`      // CaptureSend: the pod is about to leave its node
 	LocksFreed bool `json:"locks_freed,omitempty"` // Restore: see migrate.Config
 
@@ -163,7 +165,9 @@ type CommonRoom struct {
 
 // PhaseReply is the answer to an op.
 type PhaseReply struct {
-	Marks     json.RawMessage    `json:"marks,omitempty"` // CaptureRecv: the pod's ends of connections, for stream.Match
+	Marks     json.RawMessage    `json:"marks,omitempty"` // CaptureRecv without Pairs: the pod's ends of connections, for stream.Match
+	Sum       uint64             `json:"sum,omitempty"`   // CaptureRecv with Pairs: see stream.Pairing
+	Pairs     bool               `json:"pairs,omitempty"` // Freeze: the pod knows PhaseRequest.Pairs
 	Written   *job.Written       `json:"written,omitempty"`
 	TimesMS   map[string]float64 `json:"times_ms,omitempty"` // phase parts, for the bill
 	Bytes     int64              `json:"bytes,omitempty"`

@@ -19,8 +19,8 @@
 //	err = set.Close()                      // before the ranks go on
 //	err = rec.Trim(peers)                  // op resume, or later
 //
-// The leader joins the marks of all pods with [Pair] and gives every pod the marks of the other
-// ends. All send queues are copied before any receive queue, so a sender's copy covers every byte
+// Each pod gets the marks of the other ends from its [Pairing], which decides as [Pair] would for the
+// whole job. All send queues are copied before any receive queue, so a sender's copy covers every byte
 // that its receiver did not have yet. Trim cuts bytes that are in both copies from the sender's, so
 // that an image holds every byte of a stream exactly once.
 //

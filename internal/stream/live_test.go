@@ -67,7 +67,7 @@ func checkpoint(t testing.TB, ps []*party) bool {
 			must(t, err)
 		}
 	}
-	peers, err := Pair(marks(ps))
+	peers, _, err := pairAmongPods(marks(ps))
 	if err != nil {
 		t.Logf("round given up: %v", err)
 		return false

@@ -36,8 +36,8 @@ type Mark struct {
 	Hosted bool `json:"hosted,omitempty"`
 }
 
-// Match is Pair for callers that only carry marks from pod to pod, such as the leader: it takes and
-// returns JSON.
+// Match is Pair for callers that only carry marks from pod to pod, such as the leader of older pods: it
+// takes and returns JSON.
 //
 // Expected errors: those of Pair; one that is no *Refusal when a pod's marks
 // cannot be read.

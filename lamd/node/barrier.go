@@ -31,7 +31,7 @@ func (n *Node) RelayBarrier(w http.ResponseWriter, r *http.Request) {
 		apierror.Write(w, apierror.New(apierror.Malformed, "barrier: %w", err))
 		return
 	}
-	if err := n.agent.mayBarrier(r, f); err != nil {
+	if err := n.agent.checkCaller(r, "barrier", job.PodID{Job: f.Job, Pod: f.Pod}); err != nil {
 		apierror.Write(w, err)
 		return
 	}
@@ -68,24 +68,24 @@ func (n *Node) Met(id job.PodID, x nodeapi.Exchange) error {
 	return nil
 }
 
-// mayBarrier checks the caller that posts a barrier: it must be the job's owner or the user
+// checkCaller checks a caller that speaks for a pod: it must be the job's owner or the user
 // who runs this daemon, for a pod that is on this node. Supervisors run as one of the two.
 //
 // Expected errors: apierror.Forbidden, apierror.NoSuch.
-func (a *agent) mayBarrier(r *http.Request, f podapi.Barrier) error {
+func (a *agent) checkCaller(r *http.Request, what string, id job.PodID) error {
 	c, ok := control.CallerOf(r.Context())
 	if !ok {
-		return apierror.New(apierror.Forbidden, "barrier: caller not known")
+		return apierror.New(apierror.Forbidden, "%s: caller not known", what)
 	}
-	spec, err := a.pods.specOf(job.PodID{Job: f.Job, Pod: f.Pod})
+	spec, err := a.pods.specOf(id)
 	if errors.Is(err, fs.ErrNotExist) {
-		return apierror.New(apierror.NoSuch, "barrier: node %s has no pod %d of job %d", a.node, f.Pod, f.Job)
+		return apierror.New(apierror.NoSuch, "%s: node %s has no pod %d of job %d", what, a.node, id.Pod, id.Job)
 	}
 	if err != nil {
-		return fmt.Errorf("barrier: %w", err)
+		return fmt.Errorf("%s: %w", what, err)
 	}
 	if !c.May(spec.Spec.UID) {
-		return apierror.New(apierror.Forbidden, "barrier: job %d belongs to another user", f.Job)
+		return apierror.New(apierror.Forbidden, "%s: job %d belongs to another user", what, id.Job)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ const (
 	PodGoneMax = 10 * time.Second      // from the kill of a pod to its last process gone
 	KillMax    = PodUpMax + PodGoneMax // a start under way is waited for
 
-	MaxBody = 64 << 20 // JSON bodies: socket marks of a large job, PMI exchanges
+	MaxBody = 64 << 20 // JSON bodies: PMI exchanges, socket marks of older pods
 )
 
 // ErrUnknownNode says that a node's address is not known (yet).
@@ -51,7 +51,8 @@ type Peers struct {
 	Client    *http.Client            // for what the methods do not offer
 	OnFailure func(job.NodeID, error) // called for requests that fail; may be nil. Set before use
 
-	self *trust.Identity
+	self    *trust.Identity
+	pairing *http.Client
 
 	mu   sync.Mutex // guards below
 	addr map[job.NodeID]netip.Addr
@@ -71,6 +72,7 @@ func NewPeers(known map[job.NodeID]netip.Addr, self *trust.Identity) *Peers {
 	}, CheckRedirect: func(*http.Request, []*http.Request) error {
 		return http.ErrUseLastResponse // a supervisor's answer, which its user can forge, must not send us elsewhere
 	}}
+	p.pairing = p.newPairingClient()
 	return p
 }
 
@@ -84,10 +86,15 @@ func (p *Peers) dial(ctx context.Context, _, host string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	return p.dialAddress(ctx, a, job.NodeID(name))
+}
+
+// dialAddress connects to the node API at an address. An empty name accepts any member.
+func (p *Peers) dialAddress(ctx context.Context, a netip.Addr, name job.NodeID) (net.Conn, error) {
 	d := &net.Dialer{Timeout: DialTimeout, ControlContext: userTimeout, KeepAliveConfig: net.KeepAliveConfig{
 		Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3,
 	}}
-	return p.self.Dial(ctx, d, net.JoinHostPort(a.String(), strconv.Itoa(p.Port)), job.NodeID(name))
+	return p.self.Dial(ctx, d, net.JoinHostPort(a.String(), strconv.Itoa(p.Port)), name)
 }
 
 // address looks a node up.
@@ -151,7 +158,12 @@ func (p *Peers) tell(node job.NodeID, err error) {
 }
 
 // Close drops idle connections.
-func (p *Peers) Close() { p.Client.CloseIdleConnections() }
+func (p *Peers) Close() {
+	p.Client.CloseIdleConnections()
+	if p.pairing != nil {
+		p.pairing.CloseIdleConnections()
+	}
+}
 
 // URL returns the URL under which Client reaches path on node's node API. Its scheme is
 // http whether the connection is encrypted or not.

@@ -25,7 +25,8 @@ type broker struct {
 	arrived map[int]map[job.PodIndex]map[string]string
 	early   map[int]bool
 	inc     job.Incarnation
-	wanted  int // checkpoints that programs asked for
+	wanted  int                       // checkpoints that programs asked for
+	pods    map[job.PodIndex]*testPod // of the checkpoint under way
 }
 
 func newBroker(t *testing.T, h *harness, path string) *broker {
@@ -83,7 +84,27 @@ func (b *broker) arrive(pod job.PodIndex, f podapi.Barrier) {
 	}
 }
 
+func (b *broker) relayPairing(w http.ResponseWriter, r *http.Request) {
+	var q podapi.PairRequest
+	if !decode(w, r, &q) {
+		return
+	}
+	b.mu.Lock()
+	to := b.pods[q.To]
+	b.mu.Unlock()
+	var reply podapi.PairReply
+	if err := to.call(r.Context(), http.MethodPost, podapi.PathPair, q, &reply); err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	answerJSON(w, reply)
+}
+
 func (b *broker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == podapi.PathPair {
+		b.relayPairing(w, r)
+		return
+	}
 	if r.URL.Path == "/v1/jobs/7/checkpoint" {
 		b.mu.Lock()
 		defer b.mu.Unlock()

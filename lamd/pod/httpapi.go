@@ -91,6 +91,7 @@ func (s *supervisor) routes() http.Handler {
 		}
 	})
 	mux.HandleFunc("POST "+podapi.PathPhase, s.postPhase)
+	mux.HandleFunc("POST "+podapi.PathPair, s.pairer.postPair)
 	mux.HandleFunc("POST "+podapi.PathLease, s.postLease)
 	mux.HandleFunc("POST "+podapi.PathLink, s.postLink)
 	mux.HandleFunc("POST "+podapi.PathSignal, s.postSignal)

@@ -50,7 +50,9 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	case podapi.OpCaptureSend:
 		r, err = s.captureSend(ctx, q.Epoch, q.Oldest, q.Leaves)
 	case podapi.OpCaptureRecv:
-		r, err = s.engine.CaptureRecv(ctx)
+		r, err = s.pairer.captureRecv(ctx, s.engine, q)
+	case podapi.OpPair:
+		err = s.pairer.pairAll(ctx, q.Header, s.link.Book())
 	case podapi.OpResume:
 		r, err = s.resume(ctx, q)
 	case podapi.OpWrite:
@@ -92,6 +94,7 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 // goOn resumes PMI, input, and the programs that waited for the checkpoint, after the ranks have
 // resumed.
 func (s *supervisor) goOn() {
+	s.pairer.current.Store(nil)
 	s.consent.Continue()
 	s.mpi.Resume()
 	s.stdio.Resume()
@@ -187,6 +190,7 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch, live bool) (podapi
 		return podapi.PhaseReply{}, errors.Join(fmt.Errorf("%w: %w", err, podapi.ErrRetry), s.engine.Abandon(context.WithoutCancel(ctx), e), s.thawed(ctx))
 	}
 	s.standStill()
+	r.Pairs = true
 	return r, nil
 }
 
@@ -226,7 +230,7 @@ func (s *supervisor) resume(ctx context.Context, q podapi.PhaseRequest) (podapi.
 			return podapi.PhaseReply{}, err
 		}
 	}
-	r, err := s.engine.Resume(ctx, q.Peers, q.Promote)
+	r, err := s.pairer.resume(ctx, s.engine, q)
 	switch {
 	case err == nil && q.Live: // PMI and input stand, too
 		s.consent.ContinueLater()

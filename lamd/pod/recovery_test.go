@@ -2,10 +2,10 @@ package pod
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -21,7 +21,6 @@ import (
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 )
 
@@ -103,23 +102,23 @@ func (h *harness) tryCheckpoint(e job.Epoch) error {
 	}
 	for _, op := range ops {
 		var err error
-		replies, err = h.each(h.all(), func(*testPod) podapi.PhaseRequest { return podapi.PhaseRequest{Op: op, Epoch: e} })
+		replies, err = h.each(h.all(), func(*testPod) podapi.PhaseRequest { return podapi.PhaseRequest{Op: op, Epoch: e, Pairs: true} })
 		if err != nil {
 			return err
 		}
 	}
-	marks := map[job.PodIndex]json.RawMessage{}
-	for p, r := range replies {
-		marks[p] = r.Marks
+	var sum uint64
+	for _, r := range replies {
+		sum += r.Sum
 	}
-	peers, err := stream.Match(marks)
-	if err != nil {
-		return err
+	if ops = []podapi.Op{podapi.OpPair, podapi.OpResume, podapi.OpWrite, podapi.OpCommit}; sum == 0 {
+		ops = ops[1:]
 	}
-	for _, op := range []podapi.Op{podapi.OpResume, podapi.OpWrite, podapi.OpCommit} {
-		_, err := h.each(h.all(), func(p *testPod) podapi.PhaseRequest {
-			return podapi.PhaseRequest{Op: op, Epoch: e, Peers: peers[p.index]}
-		})
+	h.broker.mu.Lock()
+	h.broker.pods = maps.Clone(h.pods)
+	h.broker.mu.Unlock()
+	for _, op := range ops {
+		_, err := h.each(h.all(), func(*testPod) podapi.PhaseRequest { return podapi.PhaseRequest{Op: op, Epoch: e} })
 		if err != nil {
 			return err
 		}

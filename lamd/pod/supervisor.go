@@ -54,6 +54,7 @@ type supervisor struct {
 	log    zerolog.Logger
 	link   podLink
 	engine *engine.Engine
+	pairer pairer
 
 	mpi        *mpi.Library
 	stdio      *stdio.Streams
@@ -126,6 +127,7 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 	}
 	s.header.Store(&spec.Header)
 	s.standing.Store(spec.Standby)
+	s.pairer.self, s.pairer.lamd = spec.Placement.Pod, podapi.Client(s.lamdSocket())
 	i := slices.IndexFunc(spec.Book, func(a job.PodAddress) bool { return a.Pod == spec.Placement.Pod })
 	if i < 0 || spec.Book[i].Hostname == "" {
 		return nil, fmt.Errorf("pod %d: not in its own address book", spec.Placement.Pod)

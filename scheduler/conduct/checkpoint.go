@@ -14,11 +14,11 @@ import (
 
 // checkpoint is a coordinated checkpoint under way:
 //
-//	begin -> prepare -> freeze -> capture-send -> capture-recv -> resume -> write+copy -> commit -> seal
+//	begin -> prepare -> freeze -> capture-send -> capture-recv -> pair -> resume -> write+copy -> commit -> seal
 //
 // with a barrier of all pods at every arrow except the one from write to copy. Only programs that take part
-// in their checkpoints are prepared (consent.go). Any failure abandons the checkpoint without harm to the
-// ranks.
+// in their checkpoints are prepared (consent.go), and pair is left out if the sums of the pods' connections cancel.
+// Any failure abandons the checkpoint without harm to the ranks.
 type checkpoint struct {
 	scope    *scope
 	move     *move // of which this is the live epoch; nil for a checkpoint
@@ -30,7 +30,9 @@ type checkpoint struct {
 	begun    time.Duration
 	stepped  time.Duration // when the op under way began
 	wrote    time.Duration
-	marks    map[job.PodIndex]json.RawMessage
+	podsPair bool                             // all pods can pair their connections among themselves
+	sum      uint64                           // of their podapi.PhaseReply.Sum
+	marks    map[job.PodIndex]json.RawMessage // without podsPair
 	images   map[job.PodIndex]*imageCopies
 	memory   int64 // of all pods
 	full     bool  // a node has no room for an image
@@ -191,34 +193,51 @@ func stepName(op podapi.Op) string {
 func kernelTime(bytes int64) time.Duration { return time.Duration(bytes>>30) * time.Second }
 
 func (c *conductor) freeze(r *checkpoint) {
-	r.frozen, r.froze = true, c.l.now
+	r.frozen, r.froze, r.podsPair = true, c.l.now, true
 	leaving, _ := c.l.st.Departing(c.j)
 	c.locked = false
 	var most int64 // all pods wait as long as the largest may take
-	c.step(r, podapi.OpFreeze, c.l.cfg.FreezeMax, nil, func(_ job.PodIndex, rep *podapi.PhaseReply) { most = max(most, rep.Bytes) }, func() {
+	frozen := func(_ job.PodIndex, rep *podapi.PhaseReply) {
+		most, r.podsPair = max(most, rep.Bytes), r.podsPair && rep.Pairs
+	}
+	c.step(r, podapi.OpFreeze, c.l.cfg.FreezeMax, nil, frozen, func() {
 		limit := c.l.cfg.FreezeMax + kernelTime(most)
 		keep := func(p job.PodIndex, q *podapi.PhaseRequest) {
 			q.Oldest, q.Leaves = c.oldest(r.epoch), slices.Contains(leaving, p)
 		}
 		locks := func(_ job.PodIndex, rep *podapi.PhaseReply) { c.locked = c.locked || rep.Locks }
 		c.step(r, podapi.OpCaptureSend, limit, keep, locks, func() {
-			c.step(r, podapi.OpCaptureRecv, limit, nil, func(p job.PodIndex, rep *podapi.PhaseReply) {
-				r.marks[p], r.memory = rep.Marks, r.memory+rep.Bytes
+			pairs := func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Pairs = r.podsPair }
+			c.step(r, podapi.OpCaptureRecv, limit, pairs, func(p job.PodIndex, rep *podapi.PhaseReply) {
+				r.marks[p], r.sum, r.memory = rep.Marks, r.sum+rep.Sum, r.memory+rep.Bytes
 				if rep.Bytes > r.kept {
 					r.backing, r.kept = rep.Backing, rep.Bytes
 				}
-			}, func() { c.resume(r) })
+			}, func() { pairConnections(c, r) })
 		})
 	})
 }
 
-func (c *conductor) resume(r *checkpoint) {
-	peers, err := c.l.cfg.Pair(r.marks)
-	if err != nil {
-		x, ok := err.(interface{ Retry() bool }) //nolint:errorlint // what the pairing itself returns
-		c.failCheckpoint(r, err.Error(), ok && x.Retry())
-		return
+// pairConnections has the two ends of every connection matched, and resumes the pods. No pod resumes before all are
+// paired, as it may then wait for a peer to settle bytes in flight.
+func pairConnections(c *conductor, r *checkpoint) {
+	switch {
+	case r.podsPair && r.sum == 0:
+		c.resume(r, nil)
+	case r.podsPair:
+		c.step(r, podapi.OpPair, c.l.cfg.FreezeMax, nil, nil, func() { c.resume(r, nil) })
+	default:
+		peers, err := c.l.cfg.Pair(r.marks)
+		if err != nil {
+			x, ok := err.(interface{ Retry() bool }) //nolint:errorlint // what the pairing itself returns
+			c.failCheckpoint(r, err.Error(), ok && x.Retry())
+			return
+		}
+		c.resume(r, peers)
 	}
+}
+
+func (c *conductor) resume(r *checkpoint, peers map[job.PodIndex]json.RawMessage) {
 	if r.move != nil {
 		c.step(r, podapi.OpResume, c.l.cfg.FreezeMax, func(p job.PodIndex, q *podapi.PhaseRequest) {
 			q.Peers = peers[p]

@@ -22,7 +22,7 @@ type Pair func(marks map[job.PodIndex]json.RawMessage) (map[job.PodIndex]json.Ra
 // Config holds the time limits of the conductor, and what it calls. Zero fields
 // get the defaults named here. The limits of starts, ops and copies count the time without progress.
 type Config struct {
-	Pair Pair // required
+	Pair Pair // required for jobs with a pod that cannot pair by itself, such as one of release 2683f688
 
 	// SetDigest makes the digest of an epoch out of those of its pods' images;
 	// default: SHA-256 over the lines "POD DIGEST".

@@ -55,8 +55,11 @@ func (w *world) before(p *wpod, q podapi.PhaseRequest, r turn) {
 	}
 	earlier := map[podapi.Op]podapi.Op{
 		podapi.OpCaptureSend: podapi.OpFreeze, podapi.OpCaptureRecv: podapi.OpCaptureSend,
-		podapi.OpResume: podapi.OpCaptureRecv, podapi.OpRollback: podapi.OpStop,
+		podapi.OpPair: podapi.OpCaptureRecv, podapi.OpResume: podapi.OpCaptureRecv, podapi.OpRollback: podapi.OpStop,
 	}[q.Op]
+	if q.Op == podapi.OpResume && len(w.law.ops[r][podapi.OpPair]) > 0 {
+		earlier = podapi.OpPair
+	}
 	if earlier == "" || w.law.ops[r] == nil {
 		return
 	}

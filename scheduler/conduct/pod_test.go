@@ -67,6 +67,7 @@ func (w *world) phase(p *wpod, q podapi.PhaseRequest) Done {
 func (p *wpod) answer(q podapi.PhaseRequest) Done {
 	d := fine()
 	d.Reply.Locks = q.Leaves && p.spec.Spec.HasHostConnections() // in some of the worlds
+	d.Reply.Pairs, d.Reply.Sum = p.spec.Spec.HasHostConnections(), uint64(q.Epoch%2)
 	if q.Op == podapi.OpWrite {
 		d.Reply.Written = &job.Written{Digest: "d", Files: map[string]job.File{"m": {Size: 10}}}
 		if p.large {
@@ -134,7 +135,7 @@ func (w *world) op(p *wpod, q podapi.PhaseRequest, r turn) Done {
 // followOp carries out the ops that have their place after another one.
 func (w *world) followOp(p *wpod, q podapi.PhaseRequest, r turn) Done {
 	need := map[podapi.Op]string{
-		podapi.OpCaptureSend: "frozen", podapi.OpCaptureRecv: "sent", podapi.OpResume: "captured",
+		podapi.OpCaptureSend: "frozen", podapi.OpCaptureRecv: "sent", podapi.OpPair: "captured", podapi.OpResume: "captured",
 		podapi.OpWrite: "unwritten", podapi.OpCommit: "written", podapi.OpRollback: "stopped", podapi.OpRelease: "rebuilt",
 	}[q.Op]
 	if r != p.turn || p.state != need || q.Epoch != p.epoch {

@@ -274,6 +274,18 @@ func (e *Engine) CaptureRecv(ctx context.Context) (podapi.PhaseReply, error) {
 	return reply, err
 }
 
+// CapturePairing is CaptureRecv for pods that pair their connections among themselves; reply: Bytes.
+func (e *Engine) CapturePairing(ctx context.Context) (podapi.PhaseReply, *stream.Pairing, error) {
+	var pairing *stream.Pairing
+	r, err := e.pod.CaptureRecv(ctx, e.epoch)
+	if err == nil {
+		pairing, err = stream.NewPairing(r.Marks)
+	}
+	reply, err := outcome(r, err)
+	e.bytes = reply.Bytes
+	return reply, pairing, err
+}
+
 // Resume lets the ranks go on; what was captured stays for Write. others are the
 // marks of the other ends, as stream.Match gives them. With promote connections move to the
 // hosts' own network first; reply: Promoted.
@@ -284,6 +296,11 @@ func (e *Engine) Resume(ctx context.Context, others json.RawMessage, promote boo
 	if err != nil {
 		return podapi.PhaseReply{}, err
 	}
+	return e.ResumePaired(ctx, peers, promote)
+}
+
+// ResumePaired is Resume with the marks of stream.Pairing.Peers.
+func (e *Engine) ResumePaired(ctx context.Context, peers []stream.Mark, promote bool) (podapi.PhaseReply, error) {
 	defer e.lookNow()
 	if promote {
 		return outcome(e.pod.ResumePromoting(ctx, e.epoch, peers))

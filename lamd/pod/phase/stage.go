@@ -79,7 +79,7 @@ func (s stage) after(op podapi.Op) stage {
 	case podapi.OpPrepare:
 		s.prepared = true
 		return s
-	case podapi.OpLoad, podapi.OpInputs, podapi.OpFiles:
+	case podapi.OpPair, podapi.OpLoad, podapi.OpInputs, podapi.OpFiles:
 		return s
 	case podapi.OpRestore: // it ends where a rollback does
 		op = podapi.OpRollback

@@ -118,6 +118,8 @@ func (p State) permit(q podapi.PhaseRequest, r attempt) verdict {
 		ok, preempt = !at.recovering(), at != idle() && !current
 	case podapi.OpSuspend, podapi.OpContinue:
 		ok = true
+	case podapi.OpPair:
+		ok = current && q.Epoch == p.Epoch && at.permits(podapi.OpResume)
 	case podapi.OpRollback: // the epoch to go back to is named here for the first time
 		ok = current && at.permits(q.Op)
 	case podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpWrite, podapi.OpCommit, podapi.OpRelease:

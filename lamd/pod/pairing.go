@@ -1,0 +1,160 @@
+package pod
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/progress"
+	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/pod/engine"
+)
+
+const (
+	pairsAtOnce = 16                    // requests of one pod
+	pairTries   = time.Second           // for so long a request that was not delivered is repeated, while the ranks stand
+	pairPause   = 50 * time.Millisecond // between two tries
+)
+
+// pairer pairs the pod's connections with those of the other pods. Ops use it one at a time, while it answers other pods.
+type pairer struct {
+	self    job.PodIndex
+	lamd    *http.Client
+	current atomic.Pointer[pairAttempt] // from capture-recv to the end of the stall
+}
+
+type pairAttempt struct {
+	*stream.Pairing
+	header podapi.Header
+}
+
+// find returns the pairing of a checkpoint, or nil.
+func (p *pairer) find(h podapi.Header) *stream.Pairing {
+	if a := p.current.Load(); a != nil && a.header == h {
+		return a.Pairing
+	}
+	return nil
+}
+
+// captureRecv carries out that op.
+func (p *pairer) captureRecv(ctx context.Context, e *engine.Engine, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
+	if !q.Pairs {
+		return e.CaptureRecv(ctx)
+	}
+	reply, pairing, err := e.CapturePairing(ctx)
+	if err == nil {
+		reply.Sum = pairing.Sum(pairing.Routes()...)
+		p.current.Store(&pairAttempt{pairing, q.Header})
+	}
+	return reply, err
+}
+
+// resume has the engine resume with the marks of the other ends.
+func (p *pairer) resume(ctx context.Context, e *engine.Engine, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
+	pairing := p.find(q.Header)
+	if pairing == nil {
+		return e.Resume(ctx, q.Peers, q.Promote)
+	}
+	return e.ResumePaired(ctx, pairing.Peers(), q.Promote)
+}
+
+// pairAll carries out podapi.OpPair.
+//
+// Expected errors: podapi.ErrRetry.
+func (p *pairer) pairAll(ctx context.Context, h podapi.Header, book []job.PodAddress) error {
+	pairing := p.find(h)
+	if pairing == nil {
+		return fmt.Errorf("attempt %d has captured no connections to pair", h.Attempt)
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(pairsAtOnce)
+	for _, route := range pairing.Routes() {
+		g.Go(func() error { return p.pairRoute(ctx, h, pairing, route, podsAt(book, route.Remote)) })
+	}
+	if err := g.Wait(); err != nil {
+		return fmt.Errorf("%w: %w", err, podapi.ErrRetry)
+	}
+	return nil
+}
+
+// podsAt returns the pods that may have an address: all of them, if the book does not list it.
+func podsAt(book []job.PodAddress, addr netip.Addr) []job.PodAddress {
+	if i := slices.IndexFunc(book, func(a job.PodAddress) bool { return a.IP == addr }); i >= 0 {
+		return book[i : i+1]
+	}
+	return book
+}
+
+// pairRoute asks pods until one has the other ends of a route.
+func (p *pairer) pairRoute(ctx context.Context, h podapi.Header, pairing *stream.Pairing, route stream.Route, pods []job.PodAddress) error {
+	q := podapi.PairRequest{Header: h, From: p.self, Local: route.Local, Remote: route.Remote, Sum: pairing.Sum(route)}
+	var theirs []stream.Mark
+	for i := 0; i < len(pods) && len(theirs) == 0; i++ {
+		q.To, q.Host = pods[i].Pod, pods[i].Host
+		reply, err := p.askPod(ctx, q)
+		if err == nil {
+			theirs, err = stream.DecodeMarks(reply.Marks)
+		}
+		if err != nil {
+			return fmt.Errorf("compare connections with %s: %w", pods[i].Hostname, err)
+		}
+		if progress.Made(); reply.Cancels {
+			return nil
+		}
+	}
+	return pairing.Accept(route, theirs)
+}
+
+func (p *pairer) askPod(ctx context.Context, q podapi.PairRequest) (reply podapi.PairReply, err error) {
+	body, err := json.Marshal(q)
+	if err != nil {
+		return reply, err
+	}
+	defer progress.Await(func() string { return "an answer from the host " + q.Host.String() })()
+	for begun := time.Now(); ; wait.Sleep(ctx, pairPause) {
+		answer, err := apierror.Do(ctx, p.lamd, http.MethodPost, "http://lamd"+podapi.PathPair, bytes.NewReader(body))
+		if err == nil {
+			err = json.NewDecoder(answer).Decode(&reply)
+			_ = answer.Close() // it was only read
+			return reply, err
+		}
+		if code := apierror.CodeOf(err); code != "" && code != apierror.Unavailable || ctx.Err() != nil || time.Since(begun) > pairTries {
+			return reply, err
+		}
+	}
+}
+
+// postPair answers another pod. It does not wait for this pod's own op.
+func (p *pairer) postPair(w http.ResponseWriter, r *http.Request) {
+	var q podapi.PairRequest
+	if !decode(w, r, &q) {
+		return
+	}
+	pairing := p.find(q.Header)
+	if pairing == nil {
+		apierror.Write(w, apierror.New(apierror.Stale, "its ranks are not frozen for attempt %d", q.Attempt))
+		return
+	}
+	marks, cancels := pairing.Compare(stream.Route{Local: q.Local, Remote: q.Remote}, q.Sum)
+	reply := podapi.PairReply{Cancels: cancels}
+	if len(marks) > 0 {
+		var err error
+		if reply.Marks, err = stream.EncodeMarks(marks); err != nil {
+			apierror.Write(w, err)
+			return
+		}
+	}
+	answerJSON(w, reply)
+}
