@@ -26,13 +26,13 @@ type ask struct {
 	direct bool   // never through the tree
 	work   string // in Model.Work
 	body   func() any
-	source job.NodeID // of an image that has to be fetched first
-	whole  int        // bytes of JSON that the node has to unpack from the tree, if they are more than it got
-	listed int        // pods in its address book
+	whole  int // bytes of JSON that the node has to unpack from the tree, if they are more than it got
+	listed int // pods in its address book
 	reply  *podapi.PhaseReply
-	pulled []podapi.Barrier // in place of reply
-	ends   func()           // follows the work on the node; may be nil
-	then   func()           // follows the answer; may be nil
+	pulled []podapi.Barrier  // in place of reply
+	first  func(then func()) // precedes the work on the node; may be nil
+	ends   func()            // follows the work on the node; may be nil
+	then   func()            // follows the answer; may be nil
 }
 
 // askOf says what an action asks of a node. Ops that are in no bill cost as much as the emptiest
@@ -45,6 +45,15 @@ func (s *sim) askOf(act conduct.Action) ask {
 		op := string(a.Request.Op)
 		q := ask{listed: len(a.Request.Book), kind: op, ref: a.Ref, node: a.Node, limit: a.Timeout, work: op, body: func() any { return a.Request }, reply: &podapi.PhaseReply{}}
 		switch a.Request.Op {
+		case podapi.OpFreeze:
+			q.reply.Pairs = true
+		case podapi.OpCaptureRecv:
+			if q.reply.Sum = s.sumOf(a.Pod); q.reply.Sum != 0 {
+				summing := duration(float64(s.result.Ends)*s.model.Pairing.SumNS, time.Nanosecond)
+				q.first = func(then func()) { s.compute(s.hosts[a.Node], summing, then) }
+			}
+		case podapi.OpPair:
+			q.work, q.first = least, func(then func()) { s.pairWithNeighbours(a.Pod, then) }
 		case podapi.OpWrite:
 			q.direct, q.reply.Written = true, written(a)
 		case podapi.OpStop:
@@ -68,7 +77,7 @@ func (s *sim) askOf(act conduct.Action) ask {
 			q.kind, q.work, q.direct = workReplica, workReplica, true
 		}
 		if !slices.Contains(a.From, a.To) {
-			q.source = a.From[0]
+			q.first = func(then func()) { s.carry(s.hosts[a.From[0]], s.hosts[a.To], s.model.ImageBytes, then) }
 		}
 		return q
 	case conduct.Seal:
@@ -198,11 +207,11 @@ func (s *sim) perform(q ask, then func(reply int)) {
 			}
 		})
 	}
-	if q.source == "" {
+	if q.first == nil {
 		work()
 		return
 	}
-	s.carry(s.hosts[q.source], h, s.model.ImageBytes, work)
+	q.first(work)
 }
 
 // answerBytes is about what lamd/relay adds to each answer.
@@ -254,9 +263,9 @@ func (t trip) bytes(n job.NodeID) int {
 	return sum
 }
 
-// pass has h pass a message on and do its own part; then gets the size of all answers. Beyond
-// what any message costs, the relay decodes it once and encodes each child's share, and
-// decodes it and puts the request together for the node itself.
+// pass has h pass a message on and do its own part; then gets the size of all answers. The relay
+// decodes it once, encodes what is common once and the rest for each child, and decodes it and puts the
+// request together for the node itself.
 func (s *sim) pass(t trip, h *host, then func(reply int)) {
 	gathered, got := 0, t.bytes(h.id)
 	done := after(len(t.children[h.id])+1, func() { then(gathered) })
@@ -265,13 +274,12 @@ func (s *sim) pass(t trip, h *host, then func(reply int)) {
 		done()
 	}
 	if children := t.children[h.id]; len(children) > 0 {
-		s.compute(h, s.coding(got), func() {
+		s.compute(h, s.coding(got+t.common), func() {
 			for _, c := range children {
 				child, share := s.hosts[c], t.bytes(c)
-				s.compute(h, s.coding(share), func() {
-					s.send(h, child, share, func() {
-						s.pass(t, child, func(reply int) { s.send(child, h, reply, func() { gather(reply) }) })
-					})
+				s.count(h, child, share)
+				s.deliver(h, child, share-t.common, share, func() {
+					s.pass(t, child, func(reply int) { s.send(child, h, reply, func() { gather(reply) }) })
 				})
 			}
 		})

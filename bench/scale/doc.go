@@ -19,14 +19,16 @@
 // go through the tree is written again here after lamd/lead. The time that the real cores take
 // is measured beside (Result.Cores), and is not part of the virtual time.
 //
+// Pairing is modelled at the measured costs of its real code, for a job in which each pod has as many
+// neighbours as a rank has peers, and bytes in flight with all of them.
+//
 // Left out:
 //
 //   - gossip. The leader finds the loss alone, as requests for leases cease; gossip is faster.
 //   - what the program adds. The measured one sleeps: it has next to no memory, and no connections.
-//     Whatever Model.Ranks says, an image is that of one such rank. Connections are not paired, and
-//     no rank reads the addresses that its pod gets.
+//     Whatever Model.Ranks says, an image is that of one such rank. Connections are paired but not
+//     captured or restored, and no rank reads the addresses that its pod gets.
 //   - nodes that are slower than others, for the slowest of which every barrier waits; switches,
-//     lost packets, TLS; work of a pod that grows with the job, such as its table of neighbours.
-//   - that threads take turns: work keeps a core until it is done, so a short one may wait for long.
+//     lost packets, TLS, copies of bytes; work of a pod that grows with the job, such as its table of neighbours.
 //   - the joining of the nodes, and the loss of the leader.
 package scale

@@ -47,6 +47,7 @@ const fitRounds = 8
 // Expected errors: those of Simulate.
 func Fit(ctx context.Context, m Model, seen Measured, seed uint64) (Model, []Result, error) {
 	m.MessageUS, m.ByteNS, m.ImageBytes, m.Work = seen.MessageUS, seen.ByteNS, seen.ImageBytes, map[string]Cost{}
+	m.Pairing = seen.Pairing
 	sizes := slices.Sorted(maps.Keys(seen.Clusters))
 	for round := 0; ; round++ {
 		var check []Result

@@ -23,6 +23,8 @@ type Measured struct {
 	ByteNS     float64         `json:"byte_ns"`
 	ImageBytes int             `json:"image_bytes"`
 	Clusters   map[int]Figures `json:"clusters"` // medians, by the number of nodes with ranks
+
+	Pairing PairingCost `json:"pairing,omitzero"`
 }
 
 // Measure boots a local cluster of each size with the program lam, and has a job that sleeps go
@@ -34,6 +36,10 @@ func Measure(ctx context.Context, lam string, sizes []int, rounds int, tell func
 	m := Measured{Cores: runtime.NumCPU(), Clusters: map[int]Figures{}}
 	if err := m.messages(ctx); err != nil {
 		return m, fmt.Errorf("measure messages: %w", err)
+	}
+	var err error
+	if m.Pairing, err = measurePairing(); err != nil {
+		return m, fmt.Errorf("measure pairing: %w", err)
 	}
 	for _, n := range sizes {
 		tell(n)

@@ -12,6 +12,7 @@ type Model struct {
 	// Assumptions about the job.
 	Ranks    int `json:"ranks,omitempty"`     // on each node, as far as job.MaxRanks allows; 0 = 1
 	PutBytes int `json:"put_bytes,omitempty"` // of the address that a rank publishes through PMI; 0 = it does not use PMI
+	Peers    int `json:"peers,omitempty"`     // ranks of other nodes to which each of Ranks is connected, also beyond job.MaxRanks
 
 	// Shared says that all nodes are in one machine, and have its Cores together.
 	Shared bool `json:"shared,omitempty"`
@@ -20,6 +21,8 @@ type Model struct {
 	MessageUS  float64 `json:"message_us"`  // processor time of a message, at each of its ends
 	ByteNS     float64 `json:"byte_ns"`     // ... and of each byte of JSON in it
 	ImageBytes int     `json:"image_bytes"` // what a pod writes at a checkpoint, and a replica gets
+
+	Pairing PairingCost `json:"pairing,omitzero"`
 
 	// Fitted: by podapi.Op, and "log", "start", "replica" and "stage".
 	Work map[string]Cost `json:"work"`
@@ -42,7 +45,7 @@ const (
 // local returns the model for nodes that are all in one machine, which has no network to speak of.
 func (m Model) local(cores int) Model {
 	m.Shared, m.Cores, m.LatencyUS, m.Gbits = true, cores, 0, 0
-	m.Ranks, m.PutBytes = 0, 0 // as in the measured job
+	m.Ranks, m.PutBytes, m.Peers = 0, 0, 0 // as in the measured job
 	return m
 }
 
@@ -55,7 +58,8 @@ const (
 	Launch   = "launch"   // from the submission until all pods run; simulated only
 	Exchange = "exchange" // from there until all have the ranks' addresses; simulated only
 	Lease    = "lease"    // the slowest request for a lease, in the whole story; simulated only
-	Barrier  = "copy"     // a call to all pods and their answers: capture-recv, in which these have nothing to do
+	Barrier  = "copy"     // a call to all pods and their answers: capture-recv, in which these only sum their connections
+	Pair     = "pair"     // pods exchange the marks of their connections; simulated only
 	Stall    = "stall"    // ranks are frozen for a checkpoint
 	Commit   = "commit"   // from the request for a checkpoint until it is in the log
 	Sealed   = "sealed"   // ... until all nodes know that, and older epochs are dropped; simulated only

@@ -101,8 +101,17 @@ type network struct {
 // envelope is about what HTTP adds to a message, in bytes.
 const envelope = 150
 
-// compute takes a core of h for a while.
-func (n *network) compute(h *host, d time.Duration, then func()) { n.at(h.cpu.take(n.now, d), then) }
+// timeSlice is how long a goroutine keeps a core for which others wait. The kernel's slices are shorter.
+const timeSlice = 10 * time.Millisecond
+
+// compute takes a core of h for a while, in turns with other work.
+func (n *network) compute(h *host, d time.Duration, then func()) {
+	if d <= timeSlice || n.model.Shared { // no leases are carried there, and Fit counts whole turns
+		n.at(h.cpu.take(n.now, d), then)
+		return
+	}
+	n.at(h.cpu.take(n.now, timeSlice), func() { n.compute(h, d-timeSlice, then) })
+}
 
 // work has h do what the model calls name.
 func (n *network) work(h *host, name string, then func()) {
@@ -117,6 +126,12 @@ func (n *network) coding(bytes int) time.Duration {
 
 // send carries a message of JSON. A lost host gets none.
 func (n *network) send(from, to *host, bytes int, then func()) {
+	n.count(from, to, bytes)
+	n.deliver(from, to, bytes, bytes, then)
+}
+
+// count adds a message to the traffic.
+func (n *network) count(from, to *host, bytes int) {
 	if from != to {
 		n.traffic.AllBytes += bytes + envelope
 	}
@@ -124,14 +139,13 @@ func (n *network) send(from, to *host, bytes int, then func()) {
 		n.traffic.Messages++
 		n.traffic.Bytes += bytes + envelope
 	}
-	n.deliver(from, to, bytes, then)
 }
 
-// deliver is send for a message that is not counted.
-func (n *network) deliver(from, to *host, bytes int, then func()) {
-	each := duration(n.model.MessageUS, time.Microsecond) + n.coding(bytes)
-	n.compute(from, each, func() {
-		n.carry(from, to, bytes+envelope, func() { n.compute(to, each, then) })
+// deliver is send for a message that is not counted, and of which the sender has to encode only some bytes.
+func (n *network) deliver(from, to *host, encoded, bytes int, then func()) {
+	each := duration(n.model.MessageUS, time.Microsecond)
+	n.compute(from, each+n.coding(encoded), func() {
+		n.carry(from, to, bytes+envelope, func() { n.compute(to, each+n.coding(bytes), then) })
 	})
 }
 

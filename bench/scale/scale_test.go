@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/lampause/lampause/internal/check/tier"
 )
 
 // known is a model in which no two kinds of work cost the same.
@@ -150,11 +152,52 @@ func TestAddressesOfFullNodes(t *testing.T) {
 	}
 }
 
-// TestLeasesWaitForOtherWork at the leader.
+// wide has the costs of messages in docs/evaluation/scale.json, and the default job of lam bench scale.
+func wide() Model {
+	m := known()
+	m.MessageUS, m.ByteNS, m.Ranks, m.PutBytes, m.Peers = 52, 24, 128, 400, 26
+	m.Pairing = PairingCost{SumNS: 2000, ExchangeNS: 8000, Bytes: 100}
+	return m
+}
+
+func TestWideJobLosesNoLease(t *testing.T) {
+	tier.Engine(t)
+	r := simulate(t, wide(), 1024, 1)
+	if r.Ends != 128*26 || r.MS[Pair] == 0 || len(r.Late) > 0 {
+		t.Errorf("%d ends a node, late %v, figures %v", r.Ends, r.Late, r.MS)
+	}
+}
+
+// The leader's bytes in a checkpoint follow the pods, even if each is connected to all others.
+func TestLeaderBytesIgnoreConnections(t *testing.T) {
+	checkpoint := func(nodes, peers int) Traffic {
+		m := wide()
+		m.PutBytes, m.Peers = 0, peers
+		return simulate(t, m, nodes, 1).Checkpoint
+	}
+	few, many, wider := checkpoint(20, 2), checkpoint(20, 2000), checkpoint(80, 2000)
+	if many.Bytes > few.Bytes*101/100 || many.AllBytes < 100*few.AllBytes || wider.Bytes > 5*many.Bytes {
+		t.Errorf("2 peers: %+v; 2,000 peers: %+v; and four times the nodes: %+v", few, many, wider)
+	}
+}
+
+func TestPairingIsMeasured(t *testing.T) {
+	if c, err := measurePairing(); err != nil || c.SumNS <= 0 || c.ExchangeNS <= 0 || c.Bytes < 50 || c.Bytes > 150 {
+		t.Errorf("%+v, %v", c, err)
+	} else {
+		t.Logf("%+v", c)
+	}
+}
+
+// TestLeasesWaitForOtherWork at the leader: for a turn of long work, and for all messages that came before.
 func TestLeasesWaitForOtherWork(t *testing.T) {
 	m := known()
 	m.Cores, m.Work["freeze"] = 1, Cost{CPUMS: 900}
-	if r := simulate(t, m, 2, 1); !slices.Equal(r.Late, []string{Lease}) {
+	if r := simulate(t, m, 2, 1); len(r.Late) > 0 || r.MS[Lease] < millis(confirmEvery+timeSlice) {
+		t.Errorf("late: %v; the slowest lease took %v ms", r.Late, r.MS[Lease])
+	}
+	m.MessageUS = 4500
+	if r := simulate(t, m, 16, 1); !slices.Contains(r.Late, Lease) {
 		t.Errorf("late: %v", r.Late)
 	}
 }

@@ -2,7 +2,6 @@ package scale
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -22,7 +21,8 @@ import (
 type Result struct {
 	Nodes      int        `json:"nodes"` // with ranks; there is a spare as well
 	Ranks      int        `json:"ranks,omitempty"`
-	Depth      int        `json:"depth"` // of the tree of a barrier, 0 when all are asked directly
+	Ends       int        `json:"ends,omitempty"` // of connections to other nodes, on each node
+	Depth      int        `json:"depth"`          // of the tree of a barrier, 0 when all are asked directly
 	MS         Figures    `json:"ms"`
 	Launch     Traffic    `json:"launch,omitzero"`
 	Exchange   Traffic    `json:"exchange,omitzero"`
@@ -84,9 +84,10 @@ const (
 func Simulate(ctx context.Context, m Model, nodes int, seed uint64) (Result, error) {
 	runtime.LockOSThread() // its processor time is read
 	defer runtime.UnlockOSThread()
+	ranks := max(m.Ranks, 1)
 	m.Ranks = max(min(m.Ranks, job.MaxRanks/nodes), 1)
 	s := newSim(m, nodes)
-	s.result.Ranks = nodes * m.Ranks
+	s.result.Ranks, s.result.Ends = nodes*m.Ranks, ranks*min(m.Peers, (nodes-1)*ranks)
 	s.propose(0, scheduler.Command{Submit: &scheduler.Submit{Key: "k", Spec: spec(s.result.Ranks)}})
 	launch, err := s.quiet(ctx, "start", &s.result.Launch)
 	var met time.Duration
@@ -111,6 +112,7 @@ func Simulate(ctx context.Context, m Model, nodes int, seed uint64) (Result, err
 	f := figuresOf(s.committed, j.Bills[0].MS)
 	f[Commit], f[Sealed], f[Detect] = millis(commit), millis(sealed), millis(detect)
 	f[Launch], f[Exchange], f[Lease] = millis(launch), millis(met), millis(s.slowest)
+	f[Pair], _ = s.committed[Pair+"_ms"].(float64)
 	s.result.MS, s.result.Spare = f, j.Pods[j.Bills[0].Pods[0]].Node
 	s.result.Cores.SecondMS = millis(s.idle) / (s.now - time.Second).Seconds()
 	return s.result, nil
@@ -142,7 +144,7 @@ func newSim(m Model, nodes int) *sim {
 	}
 	s.model, s.leader = m, s.order[0]
 	s.now = time.Second // the cores take the time 0 for never
-	s.core = conduct.NewLeader(conduct.Config{Pair: unconnected}, 1, s.now)
+	s.core = conduct.NewLeader(conduct.Config{}, 1, s.now)
 	s.observer = membership.NewObserver(s.leader.id, names)
 	s.every(s.now, nodeapi.LeaseRenew, func() { timed(&s.idle, s.leases) })
 	if !m.Shared { // else the cost is in the measured work
@@ -285,16 +287,17 @@ const (
 	confirmEvery = 20 * time.Millisecond
 )
 
-// carryLease takes a request for leases to the leader and the answer back, among all other work.
+// carryLease takes a request for leases to the leader and the answer back, among all other work. It does not wait for
+// the conductor.
 func (s *sim) carryLease(h *host) {
 	if h.lost {
 		return
 	}
 	sent := s.now
-	s.deliver(h, s.leader, leaseBytes, func() {
+	s.deliver(h, s.leader, leaseBytes, leaseBytes, func() {
 		confirmed := s.now.Truncate(confirmEvery) + confirmEvery + duration(2*(s.model.LatencyUS+2*s.model.MessageUS), time.Microsecond)
 		s.at(confirmed, func() {
-			s.deliver(s.leader, h, leaseBytes, func() {
+			s.deliver(s.leader, h, leaseBytes, leaseBytes, func() {
 				if s.slowest = max(s.slowest, s.now-sent); s.slowest > nodeapi.LeaseTimeout {
 					s.late(Lease)
 				}
@@ -321,11 +324,6 @@ func (s *sim) observe() {
 			s.step(conduct.Suspect{Node: ref, Source: string(e.Source), AgeMS: millis(e.Doubt)})
 		}
 	}
-}
-
-// unconnected is the conduct.Pair of ranks without connections.
-func unconnected(marks map[job.PodIndex]json.RawMessage) (map[job.PodIndex]json.RawMessage, error) {
-	return marks, nil
 }
 
 // timed adds the processor time of f to sum. That of this thread is little affected by other work

@@ -53,7 +53,8 @@ Columns:
   HOPS      from the leader to the farthest node
   LAUNCH    from the submission until all pods run
   EXCHANGE  from then until all pods have the ranks' addresses, as in MPI_Init
-  BARRIER   an empty call to all pods
+  BARRIER   a call to all pods, which sum their connections
+  PAIR      pods pair their connections, with bytes in flight to all neighbours
   STALL     ranks are frozen for a checkpoint
   COMMIT    from the request until the checkpoint is in the log
   SEALED    until all nodes know of it
@@ -87,6 +88,7 @@ func newBenchScale(a *App) *cobra.Command {
 	f.IntVar(&b.hosts.Cores, "cores", 4, "assumed cores of a host that lampause can use")
 	f.IntVar(&b.hosts.Ranks, "ranks", 128, "assumed ranks on each node, as far as a job may have them")
 	f.IntVar(&b.hosts.PutBytes, "address-bytes", 400, "assumed size of the address that a rank publishes through PMI; 0 for none")
+	f.IntVar(&b.hosts.Peers, "peers", 26, "assumed connections of each rank to ranks of other nodes")
 	f.Uint64Var(&b.seed, "seed", 1, "chooses which node is lost, and when")
 	return cmd
 }
@@ -99,10 +101,16 @@ func (b *benchScale) run(ctx context.Context) (err error) {
 		return cmdline.Usage("--rounds, --cores and --gbits have to be more than 0, --latency-us 0 or more")
 	case b.hosts.Ranks < 1 || b.hosts.Ranks > 1024 || b.hosts.PutBytes < 0 || b.hosts.PutBytes > 1024:
 		return cmdline.Usage("--ranks: a number from 1 to 1024; --address-bytes: from 0 to 1024")
+	case b.hosts.Peers < 0 || b.hosts.Peers > job.MaxRanks:
+		return cmdline.Usage("--peers: a number from 0 to %d", job.MaxRanks)
 	}
 	r := scaleReport{Simulation: true, Seed: b.seed}
 	if r.Measured, err = b.measure(ctx); err != nil {
 		return err
+	}
+	if r.Measured.Pairing.Bytes == 0 && b.hosts.Peers > 0 {
+		b.app.Note("%s has no costs of pairing, so ranks get no connections; measure again without --from", b.from)
+		b.hosts.Peers = 0
 	}
 	if r.Model, r.Check, err = scale.Fit(ctx, b.hosts, r.Measured, b.seed); err != nil {
 		return fmt.Errorf("fit the model: %w", err)
@@ -172,9 +180,9 @@ func (b *benchScale) print(r scaleReport) error {
 		rows          [][]string
 	}{
 		{
-			fmt.Sprintf("SIMULATION, times in ms. Assumed: %g us one way, %g Gbit/s, %d cores and up to %d ranks on each host.\nMeasured: %.0f us for a message and %.1f ns for a byte at each end, %s of image for each node.",
-				m.LatencyUS, m.Gbits, m.Cores, m.Ranks, m.MessageUS, m.ByteNS, job.SizeText(int64(m.ImageBytes))),
-			"NODES,HOPS,LAUNCH,EXCHANGE,BARRIER,STALL,COMMIT,SEALED,DETECT,RECOVERY,LEASE,TOO LATE", simulated,
+			fmt.Sprintf("SIMULATION, times in ms. Assumed: %g us one way, %g Gbit/s, %d cores and up to %d ranks on each host, with %d remote peers each.\nMeasured: %.0f us for a message and %.1f ns for a byte at each end, %s of image for each node, %.1f us to pair an end of a connection.",
+				m.LatencyUS, m.Gbits, m.Cores, m.Ranks, m.Peers, m.MessageUS, m.ByteNS, job.SizeText(int64(m.ImageBytes)), (m.Pairing.SumNS+m.Pairing.ExchangeNS)/1000),
+			"NODES,HOPS,LAUNCH,EXCHANGE,BARRIER,PAIR,STALL,COMMIT,SEALED,DETECT,RECOVERY,LEASE,TOO LATE", simulated,
 		},
 		{"\nSimulated messages and bytes of the leader / bytes between all nodes, without leases.", "NODES,RANKS,LAUNCH,EXCHANGE,CHECKPOINT,RECOVERY", traffic},
 		{fmt.Sprintf("\nThe fit: measured / simulated, in ms, with all nodes on %d cores.", r.Measured.Cores), "NODES,BARRIER,STALL,COMMIT,DETECT,RECOVERY", fit},
@@ -190,9 +198,9 @@ func (b *benchScale) print(r scaleReport) error {
 func simulatedRow(s scale.Result) []string {
 	row := []string{strconv.Itoa(s.Nodes), strconv.Itoa(max(s.Depth, 1))}
 	if s.MS == nil {
-		return append(row, "", "", "", "", "", "", "", "", "", strings.Join(append(s.Late, "stuck"), ","))
+		return append(row, "", "", "", "", "", "", "", "", "", "", strings.Join(append(s.Late, "stuck"), ","))
 	}
-	for _, name := range []string{scale.Launch, scale.Exchange, scale.Barrier, scale.Stall, scale.Commit, scale.Sealed, scale.Detect, scale.Recovery, scale.Lease} {
+	for _, name := range []string{scale.Launch, scale.Exchange, scale.Barrier, scale.Pair, scale.Stall, scale.Commit, scale.Sealed, scale.Detect, scale.Recovery, scale.Lease} {
 		row = append(row, tenths(s.MS[name]))
 	}
 	return append(row, strings.Join(s.Late, ","))
