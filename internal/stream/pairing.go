@@ -80,10 +80,8 @@ func (m Mark) mirror() Mark {
 }
 
 // needsPeer reports whether mirrors will not do for a connection, even if all its bytes have arrived: it may be
-// promoted, or its unread bytes may exceed the peer's room.
-func (m Mark) needsPeer() bool {
-	return !m.Promoted && m.Room > 0 || m.Hosted && m.RecvLen > holds(roomLeast)
-}
+// promoted.
+func (m Mark) needsPeer() bool { return !m.Promoted && m.Room > 0 }
 
 // checksum hashes a connection as its end with the lower address sees it. The other end negates the hash.
 func (m Mark) checksum() uint64 {
