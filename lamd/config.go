@@ -36,6 +36,8 @@ type Config struct {
 
 	Network Network // kind of the links of pods, the same on all nodes; "" = auto
 
+	preferHostNetwork bool // as in api.Config
+
 	// Port is the first of the four ports that daemons have on their addresses, the same on
 	// all nodes; 0 = membership.DefaultPort.
 	Port int

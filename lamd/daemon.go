@@ -35,6 +35,7 @@ import (
 	"github.com/lampause/lampause/lamd/api"
 	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/images"
+	"github.com/lampause/lampause/lamd/internal/netprobe"
 	"github.com/lampause/lampause/lamd/lead"
 	"github.com/lampause/lampause/lamd/leftover"
 	"github.com/lampause/lampause/lamd/lull"
@@ -290,7 +291,7 @@ func (d *Daemon) serve(ctx context.Context) error {
 	handlers := api.New(api.Config{
 		State: d.sched.State, Changed: d.news.after, Apply: d.lead.Apply, Lead: d.lead, Raft: d.quorum.Roles, Absent: d.member.Absent, Readings: d.lead.Readings,
 		Images: d.stores, Acked: d.stores.Acked, Earlier: d.stores.Earlier, DropEnded: d.stores.DropEnded, Conflicts: leftover.Conflicts,
-		Peers: d.peers, Log: component(d.log, "jobs-api"), Site: config.SystemFile, PodRange: d.cfg.PodRange,
+		Peers: d.peers, Log: component(d.log, "jobs-api"), Site: config.SystemFile, PodRange: d.cfg.PodRange, PreferHostNetwork: d.cfg.preferHostNetwork,
 	}).Handler()
 	handlers = d.storing.count(handlers)
 	tcp := http.NewServeMux()
@@ -300,6 +301,7 @@ func (d *Daemon) serve(ctx context.Context) error {
 	d.relay.Routes(tcp)
 	d.lead.Routes(tcp)
 	d.quorum.Routes(tcp)
+	nodeapi.Answer(tcp, "POST "+netprobe.Path, (&netprobe.Host{Addr: d.cfg.Addr}).Do)
 	tcp.HandleFunc("GET /v1/node/halt", d.halt.serveReach)
 	tcp.HandleFunc("POST /v1/node/halt", d.halt.serveOne)
 	tcp.HandleFunc("POST /v1/node/leave", d.member.ServeLeave)

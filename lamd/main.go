@@ -111,6 +111,7 @@ func parseArgs(args []string, out io.Writer) (Config, error) {
 	fs.IntVar(&cfg.Slots, "slots", 0, "ranks that fit; 0 = number of cores")
 	fs.StringVar((*string)(&cfg.Network), "network", string(NetworkAuto),
 		"how pods reach those of other nodes, the same on all nodes: vxlan (UDP port 7949), macvlan (a switch that takes any hardware address), tap (TCP port 7949; needs no privilege), host (the same port; needs no network namespaces), or auto = vxlan")
+	fs.BoolVar(&cfg.preferHostNetwork, "prefer-host-network", false, "with --network tap: jobs get the hosts' own network, unless a probe at their start rules it out")
 	fs.StringVar((*string)(&cfg.PodRange), "pod-range", "", "addresses for pods, a /16 for each job; default "+job.DefaultPodRange)
 	fs.IntVar(&cfg.Port, "port", membership.DefaultPort, "first of the four ports of this node, the same on all nodes; others than the usual ones need another --network than vxlan")
 	fs.StringVar(&fence, "fence-with", "", "command that gets the name of a dead node as its last argument, and ends with 0 once that node is certainly off (power switch, IPMI): ranks come back sooner")

@@ -150,6 +150,7 @@ type Submitted struct {
 	Printed string `json:"printed,omitempty"`
 	Unread  string `json:"unread,omitempty"`
 	Normal  string `json:"normal,omitempty"`
+	Notice  string `json:"notice,omitempty"` // what the user should know of the job's network
 }
 
 // Checkpointed answers a checkpoint request once the epoch is committed.

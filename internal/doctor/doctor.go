@@ -84,7 +84,7 @@ func Run(ctx context.Context, c Config) []Result {
 		return all
 	}
 	if !UsesHostNetwork(kinds) {
-		all = append(all, Tun())
+		all = append(all, Tun(), jobNetwork())
 	}
 	all = append(all, programs(ctx)...)
 	return append(all, mpiccOwner(ctx)...)

@@ -60,6 +60,8 @@ type Config struct {
 
 	PodRange job.PodRange // of new jobs
 
+	PreferHostNetwork bool // on nodes with a switch, job.NetworkAuto means the hosts' network wherever that works
+
 	// Readings returns the progress of the nodes with a job.
 	Readings func(*scheduler.Job) []meter.Reading
 
@@ -220,6 +222,10 @@ func (a *API) submit(r *http.Request) (any, error) {
 	if key == "" {
 		key = rand.Text()
 	}
+	notice, err := a.chooseNetwork(r.Context(), &spec)
+	if _, repeated := a.cfg.State().Keys[key]; err != nil && !repeated {
+		return nil, err
+	}
 	if err := a.applyRepeatable(r.Context(), scheduler.Command{Submit: &scheduler.Submit{Key: key, Spec: spec, FromStart: true}}); err != nil {
 		return nil, err
 	}
@@ -227,7 +233,7 @@ func (a *API) submit(r *http.Request) (any, error) {
 	if !ok {
 		return nil, fmt.Errorf("submit: the log took the job but does not know it")
 	}
-	return control.Submitted{Job: id}, nil
+	return control.Submitted{Job: id, Notice: notice}, nil
 }
 
 // wait answers once the job has ended.

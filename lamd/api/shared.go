@@ -95,6 +95,10 @@ func (a *API) restartFrom(r *http.Request) (any, error) {
 	if cmd.Job.ID = 0; j.Born == 0 {
 		cmd.Job.Born = j.ID
 	}
+	notice, err := a.checkNetwork(r.Context(), &j)
+	if err != nil {
+		return nil, err
+	}
 	normal, err := a.begin(r.Context(), cmd, &j, from.Dir, former)
 	if err != nil {
 		return nil, err
@@ -102,7 +106,7 @@ func (a *API) restartFrom(r *http.Request) (any, error) {
 	st := a.cfg.State()
 	for _, id := range st.JobIDs() {
 		if o := st.Jobs[id]; o.Key == j.Key && !o.State.Final() {
-			return control.Submitted{Job: id, Printed: printed, Unread: unread, Normal: normal}, nil
+			return control.Submitted{Job: id, Printed: printed, Unread: unread, Normal: normal, Notice: notice}, nil
 		}
 	}
 	return nil, fmt.Errorf("restart: the log took the job of %s but does not know it", from.Dir)

@@ -28,6 +28,7 @@ import (
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/trial"
 	"github.com/lampause/lampause/lamd/internal/logind"
+	"github.com/lampause/lampause/lamd/internal/netprobe"
 	"github.com/lampause/lampause/lamd/local"
 	"github.com/lampause/lampause/lamd/nodelink"
 )
@@ -143,6 +144,7 @@ type agent struct {
 	stalled    []string // as in lookOrder
 	rota       rota
 
+	probe  netprobe.Host
 	trial  trial.Host
 	fabric doctor.FabricEnd
 }
@@ -178,6 +180,8 @@ func (a *agent) do(ctx context.Context, r request) (any, error) {
 		})
 	case doReach:
 		return with(r, func(o reachOrder) ([]unreached, error) { return reach(ctx, o), nil })
+	case doProbe:
+		return with(r, func(o probeOrder) (netprobe.Reply, error) { a.probe.Addr = o.Addr; return a.probe.Do(ctx, o.Request) })
 	case doMeasure:
 		return with(r, func(to netip.AddrPort) (job.Speed, error) { return measure(ctx, to) })
 	case doStart:

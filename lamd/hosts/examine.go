@@ -142,7 +142,7 @@ func (b *boot) connections(ctx context.Context) []Finding {
 	if err != nil {
 		return []Finding{finding(nil, "network", err)}
 	}
-	var all []Finding
+	var all, ofJobs []Finding
 	taken := false
 	for _, w := range ways {
 		f := Finding{Result: doctor.Result{Check: "network " + w.name, Status: doctor.OK, Detail: "connects all hosts, too"}}
@@ -152,6 +152,7 @@ func (b *boot) connections(ctx context.Context) []Finding {
 		case !taken:
 			taken = true
 			f.Detail = fmt.Sprintf("is taken; TCP between the hosts: %v", b.measure(ctx))
+			ofJobs = append(ofJobs, b.examineJobNetwork(ctx))
 		}
 		all = append(all, f)
 	}
@@ -160,7 +161,7 @@ func (b *boot) connections(ctx context.Context) []Finding {
 			all[i].Status = doctor.Warn // this network is not needed
 		}
 	}
-	return all
+	return append(all, ofJobs...)
 }
 
 // examineOrder has an agent try what a node needs, with a kind of network for its pods.

@@ -34,6 +34,7 @@ func Grow(ctx context.Context, o Options) ([]control.Node, error) {
 	if err := b.roll.save(b.o); err != nil {
 		return nil, err
 	}
+	b.warnOfNewHosts(ctx)
 	return nodes, b.keep(ctx)
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/netprobe"
 	"github.com/lampause/lampause/lamd/local"
 )
 
@@ -22,6 +23,7 @@ const (
 	doFabric  = "fabric"  // doctor.FabricOrder -> doctor.FabricAnswer
 	doListen  = "listen"  // listenOrder -> nothing
 	doReach   = "reach"   // reachOrder -> []unreached
+	doProbe   = "probe"   // probeOrder -> netprobe.Reply
 	doMeasure = "measure" // netip.AddrPort, where another agent listens -> job.Speed
 	doStart   = "start"   // local.HostConfig -> job.Boot
 	doNodes   = "nodes"   // nothing -> []control.Node
@@ -118,6 +120,12 @@ type reachOrder struct {
 	Ports   portList     `json:"ports"`
 	Others  []local.Node `json:"others"`
 	Daemons []local.Node `json:"daemons,omitempty"`
+}
+
+// probeOrder is a request to the netprobe.Host at an address.
+type probeOrder struct {
+	Addr netip.Addr `json:"addr"`
+	netprobe.Request
 }
 
 // unreached is a port that did not answer.
