@@ -41,8 +41,8 @@ const Reconnect = "reconnect"
 // The programs of SpeedParts, each in bench/mpi/NAME.c.
 const heap, churn, scribe, meter = "heap", "churn", "scribe", "meter"
 
-// Those of FullParts.
-const wide, linked, huge = "wide", "linked", "huge"
+// Those of FullParts and networkParts.
+const wide, linked, huge, sockets = "wide", "linked", "huge", "sockets"
 
 // Build compiles programs ("ep.S", "cg.B", Ballast, Trips) with the compiler of MPICH to
 // dir/NAME; dir must exist. A program that is there already is compiled again, which
@@ -108,7 +108,7 @@ func compile(ctx context.Context, mpicc, src, dir, name string) error {
 	if name == linked {
 		args = append(args, "-fPIE", "-pie") // or nothing is relocated
 	}
-	if slices.Contains([]string{Ballast, Trips, Reconnect, heap, churn, scribe, meter, wide, linked, huge}, name) {
+	if slices.Contains([]string{Ballast, Trips, Reconnect, heap, churn, scribe, meter, wide, linked, huge, sockets}, name) {
 		args = append(args, "-Wl,--as-needed", name+".c", "-ldl") // not all of them call MPI
 	} else {
 		kernel, class, ok := strings.Cut(name, ".")

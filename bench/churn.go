@@ -39,6 +39,7 @@ type load struct {
 	flags       []string // of lam run
 
 	lam     string // "": today's
+	network string // of the cluster; "": its default
 	program string // "": churn
 }
 
@@ -61,7 +62,7 @@ func (s *speed) churning(l load, do func(context.Context, *churning) error) turn
 
 // ticking is churning for any program that ticks, and any number of ranks.
 func (s *speed) ticking(l load, ranks, perNode int, words []string, do func(context.Context, *churning) error) turn {
-	return s.onCluster(BootOptions{Lam: l.lam, Slots: perNode}, func(ctx context.Context, c *Cluster, work string) error {
+	return s.onCluster(BootOptions{Lam: l.lam, Slots: perNode, Network: l.network}, func(ctx context.Context, c *Cluster, work string) error {
 		r, err := c.Submit(ctx, filepath.Base(words[0]), nil, lamArgs(ranks, perNode, "off", slices.Concat(l.flags, []string{"-wdir", work}, words)...)...)
 		if err != nil {
 			return err

@@ -21,9 +21,9 @@ const FullParts = "inplace srun wide idle crowd huge lost serial"
 const LAMMPSPart = "lammps"
 
 // namedParts run only if they are named.
-const namedParts = "hostnet resumed " + LAMMPSPart
+const namedParts = "resumed " + LAMMPSPart
 
-const sizedParts = SpeedParts + " " + FullParts + " " + namedParts
+const sizedParts = SpeedParts + " " + FullParts + " " + networkParts + " " + namedParts
 
 // Release is the commit of the release that FullParts compare with.
 const Release = "c984175b"
@@ -96,10 +96,15 @@ func (j *churning) third(ctx context.Context) (control.Event, error) {
 
 // restarted stops the job and starts it from its images. It returns the bill.
 func (j *churning) restarted(ctx context.Context) (map[string]float64, error) {
-	after, err := j.LastEvent(ctx)
-	if err == nil {
-		err = j.Vacate(ctx, j.run.ID, j.run)
+	if err := j.Vacate(ctx, j.run.ID, j.run); err != nil {
+		return nil, err
 	}
+	return j.resume(ctx)
+}
+
+// resume starts the stopped job from its images. It returns the bill.
+func (j *churning) resume(ctx context.Context) (map[string]float64, error) {
+	after, err := j.LastEvent(ctx)
 	if err == nil {
 		_, err = j.Restart(ctx, j.run.ID)
 	}

@@ -172,18 +172,9 @@ func (s *speed) move(ctx context.Context, mb int) error {
 // tapSeconds is how long messages are timed: long enough for a job's connections to be promoted.
 const tapSeconds = "5"
 
-// tap compares small messages on the network of hosts without root, under mpirun's defaults, with
+// tap compares small messages on promoted connections of the switch, under mpirun's defaults, with
 // MPICH's own launcher. Its loopback link is as fast as the links of a local cluster's nodes.
 func (s *speed) tap(ctx context.Context, _ int) error {
-	return smallMessages(ctx, s, "tap", "on a tap network, by default")
-}
-
-// hostNetwork is tap for hosts that forbid network namespaces. No checkpoint makes their messages faster.
-func hostNetwork(ctx context.Context, s *speed) error {
-	return smallMessages(ctx, s, "host", "in the hosts' network, before any checkpoint", "--ckpt-interval", "1h")
-}
-
-func smallMessages(ctx context.Context, s *speed, network, where string, flags ...string) error {
 	read := func(us *Sample, o Outcome, err error) error {
 		found := figures(Trips, o)
 		if err == nil && len(found) == 0 {
@@ -195,8 +186,8 @@ func smallMessages(ctx context.Context, s *speed, network, where string, flags .
 		return err
 	}
 	var ours, plain Sample
-	err := s.inTurns(ctx, s.onCluster(BootOptions{Network: network}, func(ctx context.Context, c *Cluster, work string) error {
-		r, err := c.Start(ctx, Trips, nil, append(flags, "-n", "2", "-ppn", "1", "-wdir", work, s.path(Trips), tapSeconds)...)
+	err := s.inTurns(ctx, s.onCluster(BootOptions{Network: "tap"}, func(ctx context.Context, c *Cluster, work string) error {
+		r, err := c.Start(ctx, Trips, nil, "-n", "2", "-ppn", "1", "-wdir", work, s.path(Trips), tapSeconds)
 		if err != nil {
 			return err
 		}
@@ -209,7 +200,7 @@ func smallMessages(ctx context.Context, s *speed, network, where string, flags .
 	if err != nil {
 		return err
 	}
-	s.add("8 bytes one way "+where, "us", ours, "")
+	s.add("8 bytes one way on a tap network, by default", "us", ours, "")
 	s.add("  mpiexec.hydra over loopback", "us", plain, "")
 	s.ratio("ratio", ours, plain, tapBar)
 	return nil

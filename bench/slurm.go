@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -22,6 +23,8 @@ import (
 type slurm struct {
 	dir string // its nodes see it
 	env []string
+
+	login []string // see Suite.WithNodes; nil: commands run as this process
 }
 
 // onSlurm measures with a Slurm, or adds a row that says why it cannot.
@@ -53,18 +56,19 @@ type batchJob struct {
 	id string
 }
 
-// submitted makes a turn of what is done to a job of one node. sbatch is a command with its options.
+// submitted makes a turn of what is done to a job. sbatch is a command with its options.
 func (at slurm) submitted(sbatch []string, script string, do func(context.Context, batchJob) error) turn {
 	return func(ctx context.Context, _ string) error {
 		dir, err := os.MkdirTemp(at.dir, "")
 		if err != nil {
 			return err
 		}
-		j := batchJob{slurm: slurm{dir, slices.Concat(at.env, []string{"LAM_BATCH_INDEX=" + filepath.Join(dir, "index"), "SLURM_TIME_FORMAT=%s"})}}
-		if err := errors.Join(os.Mkdir(j.path("work"), 0o700), os.WriteFile(j.path("job.sh"), []byte("#!/bin/sh\n"+script+"\n"), 0o600)); err != nil {
+		j := batchJob{slurm: slurm{dir, slices.Concat(at.env, []string{"LAM_BATCH_INDEX=" + filepath.Join(dir, "index"), "SLURM_TIME_FORMAT=%s"}), at.login}}
+		if err := errors.Join(os.Mkdir(j.path("work"), 0o700), os.WriteFile(j.path("job.sh"), []byte("#!/bin/sh\n"+script+"\n"), 0o600),
+			at.giveToUser(dir, j.path("work"), j.path("job.sh"))); err != nil {
 			return err
 		}
-		id, err := j.ask(ctx, slices.Concat(sbatch, []string{"--parsable", "--nodes=1", "--output", j.path("output"), j.path("job.sh")})...)
+		id, err := j.ask(ctx, slices.Concat(sbatch, []string{"--parsable", "--output", j.path("output"), j.path("job.sh")})...)
 		if err != nil {
 			return err
 		}
@@ -74,6 +78,18 @@ func (at slurm) submitted(sbatch []string, script string, do func(context.Contex
 		}
 		return errors.Join(err, j.cancel(ctx), os.RemoveAll(dir))
 	}
+}
+
+// giveToUser gives files to the owner of the shared directory, if jobs run as that user.
+func (at slurm) giveToUser(paths ...string) error {
+	var st syscall.Stat_t
+	err := syscall.Stat(at.dir, &st)
+	for _, path := range paths {
+		if err == nil && at.login != nil {
+			err = os.Chown(path, int(st.Uid), int(st.Gid))
+		}
+	}
+	return err
 }
 
 func (at slurm) path(name string) string { return filepath.Join(at.dir, name) }
@@ -86,7 +102,11 @@ func (j batchJob) output() []byte {
 
 // ask runs a command where the job is submitted, and returns what it prints.
 func (j batchJob) ask(ctx context.Context, words ...string) (string, error) {
-	cmd := command(ctx, slices.Concat(j.env, []string{"PWD=" + j.path("work")}), words[0], words[1:]...)
+	line := words
+	if j.login != nil {
+		line = slices.Concat(j.login, []string{"env", "--chdir=" + j.path("work")}, words)
+	}
+	cmd := command(ctx, slices.Concat(j.env, []string{"PWD=" + j.path("work")}), line[0], line[1:]...)
 	var said bytes.Buffer
 	cmd.Dir, cmd.Stderr = j.path("work"), &said
 	out, err := cmd.Output()
@@ -178,7 +198,7 @@ func (s *speed) srun(ctx context.Context, mb int) error {
 		timed := func(launcher string, ms *Sample) turn {
 			// The start of srun takes a checkpoint, which is not to have a part of the memory.
 			script := fmt.Sprintf("%s sh -c 'sleep 2; exec ../../%s %d %d'", launcher, heap, mb, heapChanges)
-			sbatch := []string{s.Lam, "sbatch", "--lam-interval=8s", "--time=20", fmt.Sprintf("--mem=%dM", 2*mb+900)}
+			sbatch := []string{s.Lam, "sbatch", "--nodes=1", "--lam-interval=8s", "--time=20", fmt.Sprintf("--mem=%dM", 2*mb+900)}
 			return at.submitted(sbatch, script, func(ctx context.Context, j batchJob) error {
 				longest, err := j.longestPause(ctx, s.Lam, mb)
 				ms.Add(Millis(longest))
@@ -238,7 +258,7 @@ func (s *speed) lammps(ctx context.Context, _ int) error {
 		if err := unpack(at.dir); err != nil {
 			return err
 		}
-		options := []string{"sbatch", "--ntasks=" + strconv.Itoa(s.Ranks), "--time=" + strconv.Itoa(int(2*s.LAMMPSTime.Minutes())+10)}
+		options := []string{"sbatch", "--nodes=1", "--ntasks=" + strconv.Itoa(s.Ranks), "--time=" + strconv.Itoa(int(2*s.LAMMPSTime.Minutes())+10)}
 		script := func(steps int) string {
 			return fmt.Sprintf("'%s' -n %d '%s' -in ../../melt.lammps -var steps %d", mpirun, s.Ranks, lmp, steps)
 		}

@@ -56,33 +56,36 @@ func (p speedPart) size(mb int) int { return min(mb, cmp.Or(p.most, mb)) }
 
 func (s *speed) parts() map[string]speedPart {
 	return map[string]speedPart{
-		"durable":  {run: s.durable, memory: 3, disk: 2},
-		"cpu":      {run: s.cpu, memory: 3, disk: 2},
-		"cold":     {run: s.cold, memory: 3, disk: 2},
-		"rollback": {run: s.rollback, memory: 4, disk: 4},
-		"stalls":   {run: s.stalls, memory: 6, disk: 7},
-		"spare":    {run: s.spare, once: true, memory: 6, disk: 7},
-		"move":     {run: s.move, memory: 6, disk: 11},
-		"files":    {run: s.files, once: true},
-		"resumed":  {run: resumedPart{s}.run, once: true},
-		"tap":      {run: s.tap, once: true},
-		"hostnet":  {run: func(ctx context.Context, _ int) error { return hostNetwork(ctx, s) }, once: true},
-		"inplace":  {run: s.inPlace, memory: 3, disk: 2},
-		"srun":     {run: s.srun, once: true, most: 1500, memory: 3},
-		"wide":     {run: s.wide, once: true},
-		"idle":     {run: s.idle, once: true},
-		"crowd":    {run: s.crowd, once: true},
-		"huge":     {run: s.huge, once: true, most: 256, memory: 6, disk: 7},
-		"lost":     {run: s.lost, once: true, memory: 6, disk: 7},
-		"serial":   {run: s.serial, once: true, memory: 3, disk: 3},
-		LAMMPSPart: {run: s.lammps, once: true},
+		"durable":   {run: s.durable, memory: 3, disk: 2},
+		"cpu":       {run: s.cpu, memory: 3, disk: 2},
+		"cold":      {run: s.cold, memory: 3, disk: 2},
+		"rollback":  {run: s.rollback, memory: 4, disk: 4},
+		"stalls":    {run: s.stalls, memory: 6, disk: 7},
+		"spare":     {run: s.spare, once: true, memory: 6, disk: 7},
+		"move":      {run: s.move, memory: 6, disk: 11},
+		"files":     {run: s.files, once: true},
+		"resumed":   {run: resumedPart{s}.run, once: true},
+		"tap":       {run: s.tap, once: true},
+		"steps":     {run: networkPart{s}.steps, once: true},
+		"connects":  {run: networkPart{s}.connects, once: true},
+		"widestall": {run: networkPart{s}.wideStall, once: true},
+		"inplace":   {run: s.inPlace, memory: 3, disk: 2},
+		"srun":      {run: s.srun, once: true, most: 1500, memory: 3},
+		"wide":      {run: s.wide, once: true},
+		"idle":      {run: s.idle, once: true},
+		"crowd":     {run: s.crowd, once: true},
+		"huge":      {run: s.huge, once: true, most: 256, memory: 6, disk: 7},
+		"lost":      {run: s.lost, once: true, memory: 6, disk: 7},
+		"serial":    {run: s.serial, once: true, memory: 3, disk: 3},
+		LAMMPSPart:  {run: s.lammps, once: true},
 	}
 }
 
 // Wants reports whether a part is among those that Run measures.
 func (s *Suite) Wants(part string) bool {
 	in := func(group, parts string) bool { return slices.Contains(s.Parts, group) && hasWord(parts, part) }
-	return len(s.Parts) == 0 && !hasWord(namedParts, part) || slices.Contains(s.Parts, part) || in("speed", SpeedParts) || in("full", "durable "+FullParts)
+	return len(s.Parts) == 0 && !hasWord(namedParts, part) || slices.Contains(s.Parts, part) ||
+		in("hostnet", networkParts) || in("speed", SpeedParts) || in("full", "durable "+FullParts)
 }
 
 // wanted returns those of some parts that are asked for.

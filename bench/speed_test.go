@@ -107,8 +107,8 @@ func TestSpeedRefuses(t *testing.T) {
 func TestPartsAreSelected(t *testing.T) {
 	every := AllParts + " " + sizedParts
 	for given, want := range map[string]string{
-		"": AllParts + " " + SpeedParts + " " + FullParts, "speed": SpeedParts, "tap stall": "stall tap",
-		"full": "durable " + FullParts, "lammps": "lammps", "hostnet": "hostnet",
+		"": AllParts + " " + SpeedParts + " " + FullParts + " " + networkParts, "speed": SpeedParts, "tap stall": "stall tap",
+		"full": "durable " + FullParts, "lammps": "lammps", "hostnet": networkParts,
 	} {
 		if got := (&Suite{Parts: strings.Fields(given)}).wanted(every); strings.Join(got, " ") != want {
 			t.Errorf("%q selects %q", given, got)

@@ -42,6 +42,11 @@ type Suite struct {
 	// which its commands find it; or it says why there is none. Without it, parts that need Slurm are skipped.
 	WithSlurm func(do func(dir string, env []string)) error
 
+	// Of the part "hostnet". WithNodes is WithSlurm for two nodes with links of their own. The directory is for the benchmark
+	// alone, and login is the start of a command line that runs the rest as its owner, where jobs are submitted.
+	WithNodes        func(do func(dir string, env, login []string)) error
+	SwitchReleaseLam string // the lam program of SwitchRelease; "": there is none to compare with
+
 	// Of the part "files".
 	FilesOnly     []string      // names of workloads; empty: all
 	FilesScale    float64       // multiplies their sizes; 0: 1
@@ -207,7 +212,7 @@ func (s *Suite) complete() error {
 		s.Kernels = strings.Fields(DefaultKernels)
 	}
 	for _, p := range s.Parts {
-		if known := AllParts + " " + FabricPart + " " + sizedParts + " speed full"; !hasWord(known, p) {
+		if known := AllParts + " " + FabricPart + " " + sizedParts + " speed full hostnet"; !hasWord(known, p) {
 			return fmt.Errorf("bench: part %q: not one of %s", p, known)
 		}
 	}
@@ -227,7 +232,7 @@ func (s *Suite) complete() error {
 	if s.Rounds < 0 {
 		return fmt.Errorf("bench: %d rounds: at least one is needed", s.Rounds)
 	}
-	if cores < 2 && len(s.wanted("rollback stalls spare move tap hostnet huge lost serial "+FabricPart)) > 0 {
+	if cores < 2 && len(s.wanted("rollback stalls spare move tap steps huge lost serial "+FabricPart)) > 0 {
 		return fmt.Errorf("%w (2 ranks, 1 core)", ErrTooFewCores)
 	}
 	return nil

@@ -44,7 +44,8 @@ func run() int {
 	})
 	flag.StringVar(&s.BaselineLam, "baseline", "", "the lam `program` of commit "+bench.Baseline+", or its directory, for the part cpu (default: built from git, once)")
 	flag.StringVar(&s.ReleaseLam, "release", "", "the lam `program` of commit "+bench.Release+", or its directory, for the parts of full (default: likewise)")
-	flag.IntVar(&s.PerNode, "ppn", 64, "`ranks` a node in the parts wide and serial; crowd has twice as many")
+	flag.StringVar(&s.SwitchReleaseLam, "switch-release", "", "the lam `program` of commit "+bench.SwitchRelease+", or its directory, for the part widestall (default: likewise)")
+	flag.IntVar(&s.PerNode, "ppn", 64, "`ranks` a node in the parts wide, widestall and serial; crowd has twice as many")
 	flag.DurationVar(&s.LAMMPSTime, "lammps-time", 20*time.Minute, "length of one run in the part "+bench.LAMMPSPart)
 	flag.DurationVar(&s.LAMMPSInterval, "lammps-interval", 0, "time between the checkpoints of LAMMPS (default: that of lam sbatch)")
 	flag.StringVar(&workloads, "files-only", "", "the `workloads` of the part files, by the names in its report (default: all)")
@@ -53,14 +54,14 @@ func run() int {
 	flag.IntVar(&s.MB, "mb", 500, "memory of all ranks together for stall and recovery, MB")
 	flag.StringVar(&kernels, "kernels", bench.DefaultKernels, "NAS kernels that are compared")
 	flag.StringVar(&parts, "parts", "", "what to measure, of: "+bench.AllParts+" "+bench.FabricPart+" speed, which is "+bench.SpeedParts+
-		"; full, which is durable "+bench.FullParts+"; hostnet; resumed; "+bench.LAMMPSPart+" (default: all but the last three)")
+		"; full, which is durable "+bench.FullParts+"; hostnet, which is steps connects widestall; resumed; "+bench.LAMMPSPart+" (default: all but the last two)")
 	flag.StringVar(&format, "o", bench.Table, "what to print: table, md or json")
 	flag.StringVar(&out, "json", "", "write the figures to this file")
 	flag.Parse()
 	if s.Lam == "lam" {
 		s.Lam = "bin/lam"
 	}
-	s.WithSlurm = withSlurm
+	s.WithSlurm, s.WithNodes = withSlurm, withNodes
 	s.Kernels = words(kernels)
 	s.Parts = words(parts)
 	s.FilesOnly = words(workloads)
@@ -94,6 +95,9 @@ func measure(ctx context.Context, s *bench.Suite, format, out string) error {
 	}
 	if s.ReleaseLam, err = earlier(ctx, s, bench.Release, s.ReleaseLam, "wide", "idle", "huge", "lost"); err != nil {
 		return fmt.Errorf("-release: %w", err)
+	}
+	if s.SwitchReleaseLam, err = earlier(ctx, s, bench.SwitchRelease, s.SwitchReleaseLam, "widestall"); err != nil {
+		return fmt.Errorf("-switch-release: %w", err)
 	}
 	result, failed := s.Run(ctx)
 	if result.Ranks == 0 {

@@ -23,11 +23,26 @@ func withSlurm(do func(dir string, env []string)) error {
 	if os.Geteuid() == 0 { // the commands of the tests' Slurm would have to change user and namespaces
 		return errors.New("no Slurm answers, and root gets none of its own: run as an ordinary user")
 	}
-	var err error
+	return asBenchmark(func(t testing.TB) {
+		c := slurmtest.Start(t)
+		do(c.Dir, c.Command("sbatch").Env)
+	})
+}
+
+// withNodes is bench.Suite.WithNodes: the site of the tests, which takes root. Its accounting polls as by Slurm's default.
+func withNodes(do func(dir string, env, login []string)) error {
+	return asBenchmark(func(t testing.TB) {
+		c := slurmtest.StartSite(t, 2, "JobAcctGatherFrequency=30")
+		login := c.Command("env")
+		do(c.Dir, append(login.Env, "LAM_STATE_DIR="+c.LocalDisk()), login.Args)
+	})
+}
+
+// asBenchmark runs what needs a testing.TB, and returns why it gave up.
+func asBenchmark(run func(testing.TB)) (err error) {
 	testing.Init()
 	testing.Benchmark(func(b *testing.B) {
-		c := slurmtest.Start(telling{b, &err})
-		do(c.Dir, c.Command("sbatch").Env)
+		run(telling{b, &err})
 		b.SkipNow() // or it may be repeated
 	})
 	return err
