@@ -159,7 +159,7 @@ func launchOptions() []option {
 }
 
 func lamOptions() []option {
-	return []option{
+	return slices.Concat([]option{
 		{names: []string{"spares"}, values: []string{"N"}, env: "LAM_SPARES", help: "spare nodes required at the start (default 0: use those available)", set: one(func(o *options, v string) (err error) {
 			o.spares, err = number(v, "spares", 0, job.MaxRanks)
 			return err
@@ -209,19 +209,7 @@ func lamOptions() []option {
 			return err
 		})},
 		{names: []string{"preflight"}, help: "take a first checkpoint at once and rebuild it on trial; end if either fails", set: flag(func(o *options) { o.preflight = true })},
-		{names: []string{"fabric"}, values: []string{"rdma|socket|off"}, env: "LAM_FABRIC", help: "send MPI's messages through lampause's libfabric provider: over InfiniBand or RoCE, or over TCP. The MPI must load libfabric.so.1; see docs/rdma.md (default off)", set: one(setFabric)},
-		{names: []string{libraryOption}, values: []string{"DIR"}, help: "with --fabric: give programs of an MPICH without libfabric the MPI libraries in DIR in place of their own; see docs/rdma.md", set: one(func(o *options, v string) error {
-			o.libraryDir = v
-			return nil
-		})},
-		{names: []string{"network"}, values: []string{"auto|host|tap"}, env: "LAM_NETWORK", help: "between nodes, use the hosts' own network or a switch in user space; see below (default auto)", set: one(func(o *options, v string) error {
-			return word(&o.network, v, job.NetworkAuto, job.NetworkHost, job.NetworkTap)
-		})},
-		{names: []string{"promotion"}, values: []string{"auto|all|off"}, env: "LAM_PROMOTION", help: "move connections from the switch to the hosts' own TCP: those of MPI processes, all, or none. With all or off, --network auto means tap (default auto)", set: one(func(o *options, v string) error {
-			return word(&o.promote, v, promoteAuto, promoteAll, promoteOff)
-		})},
-		{names: []string{"promote"}, help: "the same as --promotion all", set: flag(func(o *options) { o.promote = promoteAll })},
-		{names: []string{"no-promote"}, help: "the same as --promotion off", set: flag(func(o *options) { o.promote = promoteOff })},
+	}, networkOptions(), []option{
 		{names: []string{launcherOption}, values: []string{"auto|pmi|openmpi|hydra|none"}, env: "LAM_LAUNCHER", help: "what starts the ranks; see below (default auto: detected from the program)", set: one(func(o *options, v string) error {
 			if slices.Contains(strings.Fields(hydraLaunchers), v) {
 				o.unused(launcherOption+" "+v, daemonsStart)
@@ -237,6 +225,25 @@ func lamOptions() []option {
 			o.name = v
 			return nil
 		})},
+	})
+}
+
+// networkOptions are those of lamOptions that choose what carries messages between nodes.
+func networkOptions() []option {
+	return []option{
+		{names: []string{"fabric"}, values: []string{"rdma|socket|off"}, env: "LAM_FABRIC", help: "send MPI's messages through lampause's libfabric provider: over InfiniBand or RoCE, or over TCP. The MPI must load libfabric.so.1; see docs/rdma.md (default off)", set: one(setFabric)},
+		{names: []string{libraryOption}, values: []string{"DIR"}, help: "with --fabric: give programs of an MPICH without libfabric the MPI libraries in DIR in place of their own; see docs/rdma.md", set: one(func(o *options, v string) error {
+			o.libraryDir = v
+			return nil
+		})},
+		{names: []string{"network"}, values: []string{"auto|host|tap"}, env: "LAM_NETWORK", help: "between nodes, use the hosts' own network or a switch in user space; see below (default auto)", set: one(func(o *options, v string) error {
+			return word(&o.network, v, job.NetworkAuto, job.NetworkHost, job.NetworkTap)
+		})},
+		{names: []string{"promotion"}, values: []string{"auto|all|off"}, env: "LAM_PROMOTION", help: "move connections from the switch to the hosts' own TCP: those of MPI processes, all, or none. With all or off, --network auto means tap (default auto)", set: one(func(o *options, v string) error {
+			return word(&o.promote, v, promoteAuto, promoteAll, promoteOff)
+		})},
+		{names: []string{"promote"}, help: "the same as --promotion all", set: flag(func(o *options) { o.promote = promoteAll })},
+		{names: []string{"no-promote"}, help: "the same as --promotion off", set: flag(func(o *options) { o.promote = promoteOff })},
 	}
 }
 

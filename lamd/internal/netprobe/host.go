@@ -49,7 +49,7 @@ type Port struct {
 	Node     job.NodeID     `json:"node,omitempty"`
 	Protocol string         `json:"protocol"`
 	Addr     netip.AddrPort `json:"addr"`
-	Failure  string         `json:"failure,omitempty"`
+	Why      string         `json:"why,omitempty"` // it is blocked
 }
 
 // Host is a host's part in probes. Safe for concurrent use.
@@ -141,8 +141,8 @@ func tryPorts(ctx context.Context, q Request) []Port {
 			word = ""
 		}
 		if err := Reach(ctx, p.Protocol, p.Addr.String(), word); err != nil {
-			p.Failure = Describe(err)
+			p.Why = Describe(err)
 		}
 	})
-	return slices.DeleteFunc(q.Ports, func(p Port) bool { return p.Failure == "" })
+	return slices.DeleteFunc(q.Ports, func(p Port) bool { return p.Why == "" })
 }

@@ -104,7 +104,7 @@ func findWorst(all []member) (lesser *Obstacle) {
 				continue // it was lost meanwhile
 			}
 			o := &Obstacle{
-				Reason: fmt.Sprintf("%s does not reach %s at %s port %d (%s)", m.node, p.Node, p.Protocol, p.Addr.Port(), p.Failure),
+				Reason: fmt.Sprintf("%s does not reach %s at %s port %d (%s)", m.node, p.Node, p.Protocol, p.Addr.Port(), p.Why),
 				Remedy: "have the firewall pass all TCP and UDP ports above 1023 between the nodes", Fatal: p.Protocol == "tcp",
 			}
 			if o.Fatal {
