@@ -379,7 +379,8 @@ type TCPEnd struct {
 	Pending    bool   `json:"pending,omitempty"`   // the other end waits in a listener's queue; only in images of a process tree
 	Reset      bool   `json:"reset,omitempty"`     // the peer's reset was received and not reported yet; likewise
 	Congestion string `json:"congestion,omitempty"`
-	// Queue has the connections of a listener that no process had accepted, oldest first.
+	// Queue has the connections of a listener that no process had accepted, oldest first. Those of a process tree are
+	// Pending, and have only their addresses and Recv.
 	Queue []*TCPEnd `json:"queue,omitempty"`
 
 	// A connection in the hosts' network has the pods' primary addresses in Local and Remote. These are the addresses

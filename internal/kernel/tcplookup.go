@@ -12,10 +12,11 @@ import (
 
 // TCPFound is what the kernel says of a connection found by its addresses.
 type TCPFound struct {
-	State  uint8  // TCP_ESTABLISHED, ... of linux/tcp_states.h
-	Ino    uint32 // inode of the socket; 0 when no process has it: not accepted, or closed
-	Unread uint32 // bytes received and not read; the end of the stream counts as one
-	Cookie uint64 // SO_COOKIE, which a closed connection keeps
+	State   uint8  // TCP_ESTABLISHED, ... of linux/tcp_states.h
+	Ino     uint32 // inode of the socket; 0 when no process has it: not accepted, or closed
+	Unacked uint32 // bytes in the send queue
+	Unread  uint32 // bytes received and not read; the end of the stream counts as one
+	Cookie  uint64 // SO_COOKIE, which a closed connection keeps
 }
 
 // TCPLookup asks for the connection with exactly these addresses in the namespace
@@ -40,6 +41,7 @@ func (f *TCPFound) parse(body []byte) error {
 	}
 	f.State, f.Cookie = body[1], binary.NativeEndian.Uint64(body[4+diagIDLen-8:])
 	f.Unread = binary.NativeEndian.Uint32(body[4+diagIDLen+4:])
+	f.Unacked = binary.NativeEndian.Uint32(body[4+diagIDLen+8:])
 	f.Ino = binary.NativeEndian.Uint32(body[inodeAt:])
 	return nil
 }

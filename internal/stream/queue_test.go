@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -146,6 +147,42 @@ func TestQueueOfASharedPort(t *testing.T) {
 		s.expect(p.accept(listeners[chosen]), "hello")
 		for _, l := range listeners {
 			p.wantReadable(l, false)
+		}
+	}
+}
+
+// A tree's queue is as it was after two checkpoints, and comes back on another machine.
+func TestTreeQueueComesBack(t *testing.T) {
+	s := newStage(t)
+	listener, long := s.listener(), strings.Repeat("0123456789", 50000)
+	texts, clients := []string{"open", "closed", "", long, long}, []int{}
+	for i, text := range texts {
+		fd := s.socket()
+		must(t, s.sys.Connect(fd, s.addr(s.port)))
+		if s.write(fd, text); i%2 == 1 {
+			s.close(fd)
+		}
+		clients = append(clients, fd)
+	}
+	must(t, unix.Shutdown(clients[4], unix.SHUT_WR))
+	_, err := captureTree(s, false)
+	must(t, err)
+	rec, err := captureTree(s, false)
+	must(t, err)
+	back := restoreHere(t, rec, nil)
+	for _, socket := range []func(int) int{
+		func(fd int) int { return fd },
+		func(fd int) int { cookie, _ := s.sys.SockCookie(fd); return back.File(cookie).FD() },
+	} {
+		for i, text := range texts {
+			fd := s.own(mustAccept(t, socket(listener)))
+			if s.expect(fd, text); i%2 == 1 || i == 4 {
+				s.expectEnd(fd)
+			}
+			if i%2 == 0 {
+				s.write(fd, "reply")
+				s.expect(socket(clients[i]), "reply")
+			}
 		}
 	}
 }

@@ -49,7 +49,9 @@ func FromDescriptions(list []image.Description) *Record {
 	}
 	for _, l := range r.Ends {
 		for _, t := range l.TCP.Queue {
-			r.Ends = append(r.Ends, End{Flags: unix.O_RDWR, TCP: t})
+			if !t.Pending {
+				r.Ends = append(r.Ends, End{Flags: unix.O_RDWR, TCP: t})
+			}
 		}
 	}
 	return r

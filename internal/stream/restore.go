@@ -268,7 +268,9 @@ func (r *Restored) Record() *Record {
 	for _, l := range now.Ends {
 		l.TCP.Queue = slices.Clone(l.TCP.Queue)
 		for i, t := range l.TCP.Queue {
-			l.TCP.Queue[i] = recorded()[r.byOld[t.Cookie].cookie]
+			if !t.Pending {
+				l.TCP.Queue[i] = recorded()[r.byOld[t.Cookie].cookie]
+			}
 		}
 	}
 	for i := range now.Slots {

@@ -62,11 +62,12 @@ type end struct {
 	greeting bool       // see promotions.awaitsGreeting
 
 	// Of trees; see NewTree.
-	peer    *end
-	unsent  bool // see flush
-	intact  bool // no direction has ended; see Restored.match
-	drained bool // tcp.Recv also has the bytes that the other end still holds
-	refused []Obstacle
+	peer     *end
+	unsent   bool // see flush
+	requeues bool // a listener or its client, whose bytes captureQueues records
+	intact   bool // no direction has ended; see Restored.match
+	drained  bool // tcp.Recv also has the bytes that the other end still holds
+	refused  []Obstacle
 }
 
 // Scan lists the TCP sockets of frozen processes. Other sockets are skipped.

@@ -59,8 +59,7 @@ func (set *Set) join() error {
 	if err != nil {
 		return err
 	}
-	set.countWaiting()
-	return nil
+	return set.inspectQueues()
 }
 
 // ResetOnClose makes every connection of the set end without a trace when it is
@@ -128,13 +127,6 @@ func (set *Set) joinAlone(e *end) error {
 	case !waiting:
 		e.refuse("the other end was closed, and its last bytes are on their way", true)
 	default:
-		unread := int(found.Unread)
-		if found.State == stateCloseWait {
-			unread-- // the end of the stream
-		}
-		if unread > 0 {
-			e.refuse(fmt.Sprintf("%d bytes wait behind a connection that was not accepted yet", unread), true)
-		}
 		e.tcp.Pending = true
 	}
 	return nil
@@ -152,21 +144,4 @@ func (set *Set) listenerOf(addr netip.AddrPort) *end {
 		}
 	}
 	return any
-}
-
-// countWaiting refuses listeners whose queue has connections from outside of the
-// tree.
-func (set *Set) countWaiting() {
-	ours := map[*end]int{}
-	for _, e := range set.ends {
-		if e.tcp.Pending {
-			ours[set.listenerOf(e.remote)]++
-		}
-	}
-	for _, e := range set.ends {
-		if e.tcp.State == stateListen && e.waiting > ours[set.listenerOf(e.local)] {
-			e.refuse(fmt.Sprintf("%d connections from outside of the process tree wait to be accepted",
-				e.waiting-ours[set.listenerOf(e.local)]), true)
-		}
-	}
 }

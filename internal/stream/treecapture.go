@@ -27,6 +27,9 @@ const (
 //
 // Expected errors: *Refusal when such bytes cannot be read and written again.
 func (set *Set) settle(ctx context.Context) error {
+	if err := set.captureQueues(ctx); err != nil {
+		return err
+	}
 	open := where(set.ends, (*end).connected) // directions with bytes in flight, as their senders
 	for try := range settleTries {
 		err := each(ctx, set.files, open, grainQuick, func(e *end) error { return e.named("capture", e.flush()) })
@@ -63,7 +66,7 @@ func (e *end) flush() error {
 		}
 	}
 	n, err := e.sys.SockIoctl(e.fd(), unix.SIOCOUTQ)
-	e.unsent = n != 0
+	e.unsent = n != 0 && !e.requeues
 	return err
 }
 

@@ -43,9 +43,7 @@ func (r *Restored) connectAll(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return inTurn(r.live.files, where(r.sockets, func(k *socket) bool { return k.connected() && k.want.Pending }), func(k *socket) error {
-		return k.named("connect", c.client(ctx, k, k.remote))
-	})
+	return c.connectQueued(ctx)
 }
 
 // pair connects k with its other end, or with a stand-in for it.
