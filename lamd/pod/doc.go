@@ -36,6 +36,7 @@
 //	stdio     what the ranks write and read
 //	network   the pod's link; what it keeps from leaving the pod
 //	hostnet   in its place, where the pod has no network namespace
+//	sockets   the socket calls that pod-init passes on
 //	mpi       what is known of the ranks' MPI library
 //	lease     whether the ranks may compute
 //	record    what is reported of the ranks: events, exits

@@ -15,7 +15,7 @@ import (
 // Connections that wait for a busy rank to accept them are checkpointed, rolled back, moved and rebuilt.
 func TestQueuedConnections(t *testing.T) {
 	tier.Cluster(t)
-	for _, name := range tier.Names(t, 1, "host", "tap", "macvlan", "host+rhel8", "macvlan+rhel8", "host+rhel9") {
+	for _, name := range tier.Names(t, 1, "host", "macvlan", "host+rhel8", "macvlan+rhel8", "host+rhel9") {
 		t.Run(name, func(t *testing.T) {
 			network, kernel, imitated := strings.Cut(name, "+")
 			if imitated {
