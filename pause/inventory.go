@@ -27,24 +27,12 @@ func (p *Pod) look(ctx context.Context, obs *tree.Obstacles) (err error) {
 		}
 	}()
 	procs := p.tree.List()
-	if p.cfg.Streams != nil {
-		scan := p.cfg.Streams.Scan
-		if p.state.Phase == Stopped {
-			scan = p.cfg.Streams.ScanForRestore
-		}
-		if p.sockets, err = scan(ctx, streamProcesses(procs)); err != nil {
-			return err
-		}
-		for _, o := range p.sockets.Obstacles() {
-			obs.List, obs.Retry = append(obs.List, o.String()), obs.Retry && o.Retry
-		}
-	}
 	if err := p.tree.Check(obs); err != nil {
 		return err
 	}
 	cfg := &p.cfg
 	kinds := fdkind.Options{
-		Root: cfg.Root, Stdio: cfg.Stdio, Servers: cfg.Servers, Sys: cfg.Sys, Streams: cfg.Streams, Set: p.sockets, History: &p.history,
+		Root: cfg.Root, Stdio: cfg.Stdio, Servers: cfg.Servers, Sys: cfg.Sys, Streams: cfg.Streams, History: &p.history,
 		Containers: p.tree.Containers,
 	}
 	for _, x := range p.externals {
@@ -53,16 +41,19 @@ func (p *Pod) look(ctx context.Context, obs *tree.Obstacles) (err error) {
 	if p.committed != nil {
 		kinds.Committed = p.committed.Shared.Descriptions
 	}
-	p.inventory, err = fdtable.Scan(ctx, fdtable.Options{Options: kinds, Files: cfg.Files, Own: snapshot.Dirs(cfg.Own).Contain, Removed: cfg.Removed, HiddenLinks: cfg.HiddenLinks}, procs, obs)
-	return err
-}
-
-func streamProcesses(procs []*tree.Process) []stream.Process {
-	out := make([]stream.Process, len(procs))
-	for i, q := range procs {
-		out[i] = stream.Process{PID: q.PID, Rank: q.Rank, Frozen: q.Frozen}
+	o := fdtable.Options{Options: kinds, Files: cfg.Files, Own: snapshot.Dirs(cfg.Own).Contain, Removed: cfg.Removed, HiddenLinks: cfg.HiddenLinks}
+	if cfg.Streams != nil {
+		o.ScanTCP = func(procs []stream.Process) (_ *stream.Set, err error) {
+			scan := cfg.Streams.Scan
+			if p.state.Phase == Stopped {
+				scan = cfg.Streams.ScanForRestore
+			}
+			p.sockets, err = scan(ctx, procs)
+			return p.sockets, err
+		}
 	}
-	return out
+	p.inventory, err = fdtable.Scan(ctx, o, procs, obs)
+	return err
 }
 
 // closeInventory closes all our duplicates. The processes must still be frozen; otherwise a file that they close

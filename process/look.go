@@ -26,17 +26,32 @@ import (
 //
 // Expected errors: those of proc.Batch.Run; proc.ErrUnsupported.
 func Look(ctx context.Context, f *proc.Frozen) (*image.Process, error) {
-	return look(ctx, f, false)
+	return lookAtAll(ctx, f, false)
 }
 
 // LookToKeep is Look for a checkpoint: it refuses state that could not be restored.
 //
 // Expected errors: as for Look.
 func LookToKeep(ctx context.Context, f *proc.Frozen) (*image.Process, error) {
-	return look(ctx, f, true)
+	return lookAtAll(ctx, f, true)
 }
 
-func look(ctx context.Context, f *proc.Frozen, keep bool) (*image.Process, error) {
+// LookToKeepOwners is LookToKeep for a caller who knows that only the descriptors fds can have an owner or a signal.
+//
+// Expected errors: as for Look.
+func LookToKeepOwners(ctx context.Context, f *proc.Frozen, fds []int) (*image.Process, error) {
+	return look(ctx, f, fds, true)
+}
+
+func lookAtAll(ctx context.Context, f *proc.Frozen, keep bool) (*image.Process, error) {
+	fds, err := procfs.FDs(f.PID)
+	if err != nil {
+		return nil, err
+	}
+	return look(ctx, f, fds, keep)
+}
+
+func look(ctx context.Context, f *proc.Frozen, fds []int, keep bool) (*image.Process, error) {
 	im := &image.Process{}
 	if err := readProcess(f, im); err != nil {
 		return nil, err
@@ -51,7 +66,7 @@ func look(ctx context.Context, f *proc.Frozen, keep bool) (*image.Process, error
 			more = &ungiven{}
 		}
 		for _, th := range f.Threads {
-			if err := lookThread(ctx, f, th, im, timers, more); err != nil {
+			if err := lookThread(ctx, f, th, im, timers, fds, more); err != nil {
 				return fmt.Errorf("thread %d: %w", th.TID, err)
 			}
 		}
@@ -152,7 +167,7 @@ func Zombies(pid int) ([]image.Zombie, error) {
 }
 
 // lookThread reads the state of one thread and, for the leader, the process-wide state too.
-func lookThread(ctx context.Context, f *proc.Frozen, th *proc.Thread, im *image.Process, timers []image.PosixTimer, more *ungiven) error {
+func lookThread(ctx context.Context, f *proc.Frozen, th *proc.Thread, im *image.Process, timers []image.PosixTimer, fds []int, more *ungiven) error {
 	b := f.Batch(th)
 	ask := askThread(b)
 	rights, err := proc.AskRights(b)
@@ -171,9 +186,7 @@ func lookThread(ctx context.Context, f *proc.Frozen, th *proc.Thread, im *image.
 	if shared != nil {
 		all = askAttributes(b, processAttributes())
 		all.lock = proc.AskLock(b)
-		if told, err = askOwners(b, f.PID); err != nil {
-			return err
-		}
+		told = askOwners(b, fds)
 	}
 	if err := b.RunAll(ctx); err != nil {
 		return err

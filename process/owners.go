@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 )
 
@@ -36,17 +35,13 @@ type askedOwners struct {
 	signals []*proc.Call
 }
 
-func askOwners(b *proc.Batch, pid int) (*askedOwners, error) {
-	fds, err := procfs.FDs(pid)
-	if err != nil {
-		return nil, err
-	}
+func askOwners(b *proc.Batch, fds []int) *askedOwners {
 	q := &askedOwners{fds: fds, at: b.Alloc(8 * len(fds))}
 	for i, fd := range fds {
 		b.Call(unix.SYS_FCNTL, uint64(fd), getOwnerEx, q.at+8*uint64(i)) // EBADF with O_PATH: no owner
 		q.signals = append(q.signals, b.Call(unix.SYS_FCNTL, uint64(fd), getSig))
 	}
-	return q, nil
+	return q
 }
 
 // answer returns the descriptors that have an owner or a signal of their own.

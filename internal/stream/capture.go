@@ -33,7 +33,7 @@ func (set *Set) CaptureSend(ctx context.Context) error {
 	if set.streams.local {
 		return set.settle(ctx)
 	}
-	return set.capture(ctx, "send queue", (*end).captureSent)
+	return set.capture(ctx, "send queue", set.countAcked(), (*end).captureSent)
 }
 
 func (e *end) captureSent() error {
@@ -58,8 +58,11 @@ func (set *Set) CaptureRecv(ctx context.Context) error {
 			return err
 		}
 	}
-	return set.capture(ctx, "receive queue", func(e *end) error {
+	set.recount()
+	return set.capture(ctx, "receive queue", set.ends, func(e *end) error {
 		switch {
+		case e.class != nil:
+			return set.captureClassified(e)
 		case e.over:
 			return e.captureOver()
 		case e.connected() && set.streams.local:
@@ -76,8 +79,8 @@ func (set *Set) CaptureRecv(ctx context.Context) error {
 // errEnded says that a connection went to the closed state during the capture.
 var errEnded = errors.New("connection ended meanwhile")
 
-func (set *Set) capture(ctx context.Context, what string, one func(*end) error) error {
-	return each(ctx, set.files, set.ends, grainQuick, func(e *end) error {
+func (set *Set) capture(ctx context.Context, what string, ends []*end, one func(*end) error) error {
+	return each(ctx, set.files, ends, grainQuick, func(e *end) error {
 		err := one(e)
 		if errors.Is(err, errEnded) {
 			err = e.end()

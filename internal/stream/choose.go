@@ -29,7 +29,7 @@ type rest struct{ failures, left int }
 // choose pins the connections that are better left in the network of the pods. The other ends learn of
 // that from the marks.
 func (t *promotions) choose(set *Set) {
-	if t == nil {
+	if t == nil || t.hosted != nil {
 		return
 	}
 	below := map[int]int{}     // by process: the descriptors at which it can be given a socket

@@ -21,6 +21,8 @@ type Hosted struct {
 	*promotions // whose mu guards below
 	portTable
 
+	cache *optionCache // see UseHistories
+
 	self      netip.Addr // of the pod
 	processes func() []int
 	buffers   hostBuffers

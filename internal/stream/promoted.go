@@ -65,6 +65,7 @@ type promotion struct {
 	local, remote  netip.AddrPort
 	actual         flow   // of a Hosted pod: the real addresses
 	relay          *relay // of a Hosted pod: what the socket leads to; mostly nil
+	origin uint64 // see classKey; only a restore sets it
 	room           int
 	deep           bool
 	queued         bool           // Queues has the socket, and no process
@@ -155,7 +156,13 @@ func (p *promotion) describe(t *image.TCPEnd) {
 	t.LocalAlias, t.RemoteAlias = w.LocalAlias, w.RemoteAlias
 	t.MSS, t.MaxWindow, t.SndWScale, t.RcvWScale = w.MSS, w.MaxWindow, w.SndWScale, w.RcvWScale
 	t.SACK, t.Timestamps, t.Congestion, t.Family = w.SACK, w.Timestamps, w.Congestion, w.Family
-	t.Options = maps.Clone(t.Options)
+	differs := p.deep
+	for name, value := range p.ours {
+		differs = differs || t.Options[name] == value
+	}
+	if differs { // ends share the map
+		t.Options = maps.Clone(t.Options)
+	}
 	if p.deep && t.Options[sockopt.BufLock]&unix.SOCK_SNDBUF_LOCK == 0 { // the host has tuned it
 		t.Options[optSndBuf] = w.Options[optSndBuf]
 	}

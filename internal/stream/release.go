@@ -34,6 +34,9 @@ func (r *Restored) Release(ctx context.Context) error {
 
 func (r *Restored) activate(ctx context.Context) error {
 	if h := r.streams.promoted.onHost(); h != nil {
+		if err := h.cache.noteRestored(ctx, r); err != nil {
+			return err
+		}
 		return r.releaseHosted(ctx, h)
 	}
 	// All ends leave repair mode before bytes are sent: the other end may be ours,

@@ -1,16 +1,14 @@
 package stream
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"runtime"
 	"slices"
-	"strconv"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
@@ -36,11 +34,15 @@ type Set struct {
 	bySlot    map[[2]int]uint64 // by pid and descriptor
 	obstacles []Obstacle
 	made      []int // other descriptors to close: see Settle
+
+	optionMaps sync.Map // ownOptions -> map[string]int
 }
 
 // end is a live socket.
 type end struct {
 	held
+	classified
+	inode    uint64 // 0 if no process has it
 	sys      *kernel.Sys
 	rank     job.Rank
 	at       int // descriptor of the first process that has it
@@ -100,8 +102,14 @@ func (s *Streams) scan(ctx context.Context, procs []Process, whole bool) (_ *Set
 	if err != nil {
 		return nil, err
 	}
+	if whole {
+		if err := s.optionCache().describe(ctx, set); err != nil {
+			return nil, err
+		}
+	}
 	var known sockopt.Known
-	err = each(ctx, set.files, set.ends, grain, func(e *end) error { return s.describeEnd(e, whole, &known) })
+	rest := where(set.ends, func(e *end) bool { return e.class == nil })
+	err = each(ctx, set.files, rest, grain, func(e *end) error { return s.describeEnd(e, whole, &known) })
 	if err != nil {
 		return nil, err
 	}
@@ -152,19 +160,18 @@ func (set *Set) report(e *end) {
 // place is a descriptor of a socket.
 type place struct {
 	Slot
-	link string // "socket:[123]"
-	end  *end
+	end *end
 }
 
 // list finds the descriptors of sockets, and gives the set an end for each socket, whatever its protocol.
 func (set *Set) list(ctx context.Context, procs []Process) ([]place, error) {
-	found := make([][]place, len(procs))
+	found := make([][]Descriptor, len(procs))
 	var g errgroup.Group
 	g.SetLimit(min(runtime.GOMAXPROCS(0), set.files.Batch()/2))
 	for i, p := range procs {
 		g.Go(func() (err error) {
 			if err = context.Cause(ctx); err == nil {
-				found[i], err = set.streams.socketsOf(p)
+				found[i], err = set.streams.descriptorsOf(p)
 			}
 			if err != nil {
 				return fmt.Errorf("stream: scan rank %d: %w", p.Rank, err)
@@ -180,38 +187,44 @@ func (set *Set) list(ctx context.Context, procs []Process) ([]place, error) {
 		frozen[p.PID] = p.Frozen
 	}
 	set.files.Dup = func(pid int, nums []int) ([]int, error) { return proc.DupAll(set.streams.sys, pid, frozen[pid], nums) }
-	places := slices.Concat(found...)
-	byLink := make(map[string]*end, len(places))
-	for i := range places {
-		p := &places[i]
-		if p.end = byLink[p.link]; p.end == nil {
-			p.end = &end{held: held{set.files.At(p.PID, p.FD)}, sys: set.streams.sys, rank: p.Rank, at: p.FD}
-			byLink[p.link], set.ends = p.end, append(set.ends, p.end)
+	var places []place
+	byInode := map[uint64]*end{}
+	for i, p := range procs {
+		for _, d := range found[i] {
+			inode, isSocket := procfs.SocketInode(d.Link)
+			if !isSocket {
+				continue
+			}
+			e := byInode[inode]
+			if e == nil {
+				e = &end{held: held{set.files.At(p.PID, d.FD)}, sys: set.streams.sys, rank: p.Rank, at: d.FD, inode: inode, flags: d.Flags &^ unix.O_CLOEXEC}
+				byInode[inode], set.ends = e, append(set.ends, e)
+			}
+			places = append(places, place{Slot{Rank: p.Rank, PID: p.PID, FD: d.FD}, e})
 		}
 	}
 	return places, nil
 }
 
-func (s *Streams) socketsOf(p Process) (found []place, _ error) {
+func (s *Streams) descriptorsOf(p Process) (found []Descriptor, _ error) {
+	if p.Descriptors != nil {
+		return p.Descriptors, nil
+	}
 	fds, err := s.listFDs(p.PID)
 	if err != nil {
 		return nil, err
 	}
-	path := procfs.Path(p.PID, "fd")
-	dir, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
+	dir, err := procfs.OpenDescriptors(p.PID)
 	if err != nil {
-		return nil, &os.PathError{Op: "open", Path: path, Err: err}
+		return nil, err
 	}
-	defer unix.Close(dir)
-	link := make([]byte, 32) // longer ones are cut
+	defer dir.Close()
 	for _, fd := range fds {
-		n, err := unix.Readlinkat(dir, strconv.Itoa(fd), link)
+		link, info, err := dir.Read(fd, new(unix.Stat_t))
 		if err != nil {
-			return nil, &os.PathError{Op: "readlink", Path: procfs.FDPath(p.PID, fd), Err: err}
+			return nil, err
 		}
-		if bytes.HasPrefix(link[:n], []byte("socket:[")) {
-			found = append(found, place{Slot: Slot{Rank: p.Rank, PID: p.PID, FD: fd}, link: string(link[:n])})
-		}
+		found = append(found, Descriptor{FD: fd, Link: link, Flags: info.Flags})
 	}
 	return found, nil
 }
@@ -360,11 +373,18 @@ func (e *end) inspect() error {
 	if e.tcp.State == stateClose {
 		return nil
 	}
-	// MSG_OOB fails with EINVAL when no urgent byte is waiting or announced.
-	if _, err := e.sys.Peek(e.fd(), make([]byte, 1), unix.MSG_OOB); err == nil {
-		e.refuse("urgent data is not supported", true)
+	if e.hasUrgentByte() {
+		e.refuse(urgentData, true)
 	}
 	return nil
+}
+
+const urgentData = "urgent data is not supported"
+
+// hasUrgentByte reports whether one is waiting or announced. Otherwise MSG_OOB fails with EINVAL.
+func (e *end) hasUrgentByte() bool {
+	_, err := e.sys.Peek(e.fd(), make([]byte, 1), unix.MSG_OOB)
+	return err == nil
 }
 
 // noteOver finds out whether a closed socket was a connection.

@@ -47,6 +47,15 @@ type Process struct {
 	PID    int // in the caller's pid namespace
 	Rank   job.Rank
 	Frozen *proc.Frozen // nil if it is only stopped
+
+	Descriptors []Descriptor // nil: Scan lists them
+}
+
+// Descriptor is what /proc shows of a descriptor.
+type Descriptor struct {
+	FD    int
+	Link  string
+	Flags int
 }
 
 // Slot says which socket a descriptor of a process stands for. Cookie is the

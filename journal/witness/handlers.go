@@ -35,7 +35,8 @@ func (w *Witness) intercept(files intercept.Handler, installed func()) error {
 	overrule := new(exec.Handler)
 	handlers := []intercept.Handler{&w.status, overrule}
 	if w.network.onHost {
-		handlers = append(handlers, w.network.handler)
+		w.network.handler.Histories = addresses.NewHistories()
+		handlers = append(handlers, w.network.handler.Histories, w.network.handler)
 	} else if w.network.handler != nil {
 		handlers = append(handlers, addresses.Accepts{Network: w.network.handler})
 	}

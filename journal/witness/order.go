@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/lampause/lampause/internal/fileid"
+	"github.com/lampause/lampause/internal/netcall"
 	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
@@ -46,6 +47,7 @@ const (
 	// These need no journal, nor do Swap and Take.
 	Intercept Op = "intercept" // before the first process: makes Show possible where Open has not. With Identities it needs no new filters
 	Show      Op = "show"      // stat(2) translates by Identities. If the answer is Unwatched, it plans the filters for that
+	Histories Op = "histories" // of all Sockets of the frozen processes, in the hosts' network
 )
 
 // Order is a request to the witness of a pod.
@@ -73,6 +75,8 @@ type Order struct {
 	Detached bool `json:"detached,omitempty"`
 
 	Listeners map[int]int `json:"listeners,omitempty"` // Take: descriptors by pid
+
+	Sockets []uint64 `json:"sockets,omitempty"` // Histories: inodes
 
 	Identities *fileid.Table `json:"identities,omitempty"` // Show; nil withdraws one whose filters were not installed
 
@@ -114,6 +118,8 @@ type Answer struct {
 	Overtaken bool          `json:"overtaken,omitempty"`
 	Overruns  []job.Overrun `json:"overruns,omitempty"`
 	Opened    []string      `json:"opened,omitempty"`
+
+	Histories []netcall.History `json:"histories,omitempty"`
 
 	Loss job.JournalLoss `json:"loss,omitzero"`
 

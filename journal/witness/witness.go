@@ -63,6 +63,8 @@ func (w *Witness) Handle(question []byte) func() ([]byte, error) {
 		err = w.prepareShow(o.Identities)
 	case o.Op == Show:
 		a, err = w.show(o.Identities)
+	case o.Op == Histories && w.network.onHost && w.layer.Active():
+		a.Histories = w.network.handler.Histories.Fetch(o.Sockets)
 	case o.Op == Swap && w.layer.Active():
 		a.Swapped, err = w.layer.Swap()
 	case o.Op == Take && w.layer.Active():

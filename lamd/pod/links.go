@@ -8,10 +8,12 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/lampause/lampause/internal/netcall"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/remote"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/pod/hostnet"
 	"github.com/lampause/lampause/lamd/pod/launch"
@@ -81,8 +83,15 @@ func hostedStreams(s *supervisor) func(*stream.Streams) (*stream.Streams, error)
 	return func(plain *stream.Streams) (*stream.Streams, error) {
 		pod := s.onHost.ForInit()
 		streams, table, err := plain.OnHost(pod.Self, s.onHost, processes, mpi.LoadedBy)
+		if err != nil {
+			return nil, err
+		}
+		table.UseHistories(func(ctx context.Context, inodes []uint64) ([]netcall.History, error) {
+			a, err := s.procs.Files(ctx, witness.Order{Op: witness.Histories, Sockets: inodes})
+			return a.Histories, err
+		})
 		s.onHost.Keep(table)
-		return streams, err
+		return streams, nil
 	}
 }
 

@@ -49,8 +49,7 @@ func (d *Descriptors) Read(fd int, st *unix.Stat_t) (link string, _ *FDInfo, _ e
 		return "", nil, &os.PathError{Op: "readlink", Path: FDPath(d.pid, fd), Err: err}
 	}
 	link = string(d.buf[:n])
-	number, isSocket := strings.CutPrefix(link, "socket:[")
-	if ino, err := strconv.ParseUint(strings.TrimSuffix(number, "]"), 10, 64); isSocket && err == nil && d.socket != nil {
+	if ino, isSocket := SocketInode(link); isSocket && d.socket != nil {
 		*st = *d.socket
 		st.Ino = ino
 	} else if err := unix.Fstatat(d.links, name, st, 0); err != nil {
@@ -60,6 +59,15 @@ func (d *Descriptors) Read(fd int, st *unix.Stat_t) (link string, _ *FDInfo, _ e
 	}
 	info, err := d.Info(fd)
 	return link, info, err
+}
+
+// SocketInode returns the number in the link of a socket's descriptor, such as "socket:[123]".
+func SocketInode(link string) (inode uint64, isSocket bool) {
+	digits, isSocket := strings.CutPrefix(link, "socket:[")
+	if !isSocket {
+		return 0, false
+	}
+	return number(strings.TrimSuffix(digits, "]"), 10), true
 }
 
 // Info is ReadFDInfo. The kernel makes the whole text at the first read, so one that leaves room has it all.

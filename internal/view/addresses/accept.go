@@ -79,6 +79,7 @@ func (c acceptCall) takeReply(reply netcall.Reply, fd int) {
 		c.finish(0, cmp.Or(reply.Errno, unix.ENOBUFS))
 		return
 	}
+	c.network.Histories.inherit(c.socket, fd)
 	var err error
 	if c.flags&unix.SOCK_NONBLOCK != 0 {
 		err = c.sys.SetFileFlags(fd, unix.O_NONBLOCK)

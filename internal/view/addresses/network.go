@@ -22,6 +22,8 @@ import (
 // Network is the handler for a pod without a network namespace, whose socket calls the supervisor makes.
 type Network struct {
 	netcall.Pod
+	Histories *Histories // nil with Accepts
+
 	supervisor *netcall.Client
 	place      atomic.Pointer[netcall.Reply] // to netcall.Interface
 	waited     sync.Map                      // ids of the threads whose accept(2) has had to wait

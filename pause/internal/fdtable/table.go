@@ -18,6 +18,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
@@ -30,12 +31,16 @@ type Options struct {
 	Own         func(path string) bool
 	Removed     func(path string) string
 	HiddenLinks func(open string) uint64
+
+	// ScanTCP, unless nil, makes Set from the descriptors that Scan has listed. The caller closes that set.
+	ScanTCP func([]stream.Process) (*stream.Set, error)
 }
 
 // Table is the inventory of descriptors of all processes of a pod.
 type Table struct {
 	fdkind.Inventory
 	cfg      Options
+	byPID    map[int][]*fdkind.Descriptor              // of the listed processes
 	byNum    map[[2]int]*fdkind.Descriptor             // by pid and number
 	byID     map[fdkind.Identity][]*fdkind.Description // in the order of kcmp(2)
 	names    *otherNames
@@ -47,6 +52,7 @@ type Table struct {
 func Scan(ctx context.Context, cfg Options, procs []*tree.Process, obs *tree.Obstacles) (_ *Table, err error) {
 	t := &Table{cfg: cfg, byNum: map[[2]int]*fdkind.Descriptor{}, byID: map[fdkind.Identity][]*fdkind.Description{}}
 	t.Options, t.AddInFlight, t.names = cfg.Options, t.addInFlight, newOtherNames(cfg.History)
+	t.byPID = map[int][]*fdkind.Descriptor{}
 	t.Find = func(pid, num int) *fdkind.Descriptor { return t.byNum[[2]int{pid, num}] }
 	defer func() {
 		if t.report(obs); err != nil {
@@ -58,6 +64,9 @@ func Scan(ctx context.Context, cfg Options, procs []*tree.Process, obs *tree.Obs
 		list = append(list, &fdkind.Process{Rank: p.Rank, PID: p.PID, Frozen: p.Frozen})
 	}
 	if err := t.list(ctx, list...); err != nil {
+		return nil, err
+	}
+	if err := t.scanTCP(obs); err != nil {
 		return nil, err
 	}
 	if err := t.listServers(); err != nil {
@@ -78,6 +87,38 @@ func Scan(ctx context.Context, cfg Options, procs []*tree.Process, obs *tree.Obs
 	}
 	t.noteNameless()
 	return t, nil
+}
+
+// scanTCP sets Set.
+func (t *Table) scanTCP(obs *tree.Obstacles) (err error) {
+	if t.cfg.ScanTCP == nil {
+		return nil
+	}
+	procs := make([]stream.Process, len(t.Procs))
+	for i, p := range t.Procs {
+		list := make([]stream.Descriptor, len(t.byPID[p.PID]))
+		for k, o := range t.byPID[p.PID] {
+			list[k] = stream.Descriptor{FD: o.Num, Link: o.Link, Flags: o.Info.Flags}
+		}
+		procs[i] = stream.Process{PID: p.PID, Rank: p.Rank, Frozen: p.Frozen, Descriptors: list}
+	}
+	if t.Set, err = t.cfg.ScanTCP(procs); err != nil {
+		return err
+	}
+	for _, o := range t.Set.Obstacles() {
+		obs.List, obs.Retry = append(obs.List, o.String()), obs.Retry && o.Retry
+	}
+	return nil
+}
+
+// MayHaveOwners returns the descriptors of a process, except for those that are known to have no owner and no signal.
+func (t *Table) MayHaveOwners(pid int) (fds []int) {
+	for _, o := range t.byPID[pid] {
+		if !t.Set.Unowned(o.Cookie()) {
+			fds = append(fds, o.Num)
+		}
+	}
+	return fds
 }
 
 // report moves the obstacles that the kinds have found to obs.
@@ -107,7 +148,7 @@ func (t *Table) list(ctx context.Context, procs ...*fdkind.Process) error {
 		return err
 	}
 	for i, p := range procs {
-		t.Procs = append(t.Procs, p)
+		t.Procs, t.byPID[p.PID] = append(t.Procs, p), found[i]
 		for _, o := range found[i] {
 			t.add(o)
 		}

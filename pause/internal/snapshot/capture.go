@@ -102,7 +102,7 @@ func (s *Snapshot) captureOne(ctx context.Context, q *tree.Process, c *Process, 
 		return err
 	}
 	begin := time.Now()
-	if err = captureProcess(ctx, q, c); err == nil {
+	if err = captureProcess(ctx, q, c, files.MayHaveOwners(q.PID)); err == nil {
 		err = notePlacement(ctx, q, c)
 	}
 	if err == nil {
@@ -135,5 +135,5 @@ func Check(ctx context.Context, q *tree.Process, maps []procfs.Map, files *fdtab
 	if err := captureMaps(q, c, maps, files, &births{}, obs); err != nil {
 		return err
 	}
-	return obs.Unsupported(q, captureProcess(ctx, q, c))
+	return obs.Unsupported(q, captureProcess(ctx, q, c, files.MayHaveOwners(q.PID)))
 }

@@ -88,8 +88,8 @@ func (b *births) find(root string, f image.MappedFile) (string, error) {
 
 // captureProcess describes everything of p except memory, mappings and
 // descriptors.
-func captureProcess(ctx context.Context, p *tree.Process, c *Process) error {
-	im, err := process.LookToKeep(ctx, p.Frozen)
+func captureProcess(ctx context.Context, p *tree.Process, c *Process, mayHaveOwners []int) error {
+	im, err := process.LookToKeepOwners(ctx, p.Frozen, mayHaveOwners)
 	if err != nil {
 		return err
 	}

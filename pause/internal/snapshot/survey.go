@@ -31,7 +31,7 @@ func Survey(ctx context.Context, g *tree.Tree, pool *memory.Pool) (_ *Snapshot, 
 				return q.Frozen.LeaveVDSO(ctx, process.VDSO(maps))
 			})
 			if err == nil {
-				err = captureProcess(ctx, q, c)
+				err = captureProcess(ctx, q, c, nil)
 			}
 			if err != nil {
 				return err
