@@ -2,7 +2,6 @@ package procfs
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -32,7 +31,14 @@ type Map struct {
 }
 
 // HasFlag reports whether VmFlags contain name.
-func (m *Map) HasFlag(name string) bool { return slices.Contains(m.Flags, name) }
+func (m *Map) HasFlag(name string) bool {
+	for _, flag := range m.Flags {
+		if flag == name { // inlined, this compares two bytes; slices.Contains would make a call
+			return true
+		}
+	}
+	return false
+}
 
 // Special reports whether m is a mapping that the kernel itself placed:
 // [vdso], [vvar], [vvar_vclock], [vsyscall].
@@ -71,6 +77,7 @@ func readMaps(pid int, name string) ([]Map, error) {
 // Expected errors: one that quotes the line that is not understood.
 func ParseMaps(text []byte) ([]Map, error) {
 	out := slices.Grow([]Map(nil), bytes.Count(text, []byte("p "))+bytes.Count(text, []byte("s "))) // "r-xp 0000"
+	last, path, gone := "", "", false
 	for line := range bytes.SplitSeq(text, []byte("\n")) {
 		if len(line) == 0 {
 			continue
@@ -81,10 +88,15 @@ func ParseMaps(text []byte) ([]Map, error) {
 			}
 			continue
 		}
-		m, err := parseMapLine(string(line))
-		if err != nil {
-			return nil, err
+		m, name, ok := parseMapLine(line)
+		if !ok {
+			return nil, fmt.Errorf("maps line %q: not understood", line)
 		}
+		if string(name) != last { // the mappings of a file are consecutive
+			last = string(name)
+			path, gone = CutDeleted(unescape(last))
+		}
+		m.Path, m.Gone = path, gone
 		out = append(out, m)
 	}
 	return out, nil
@@ -113,49 +125,42 @@ func (m *Map) parseDetail(line []byte) bool {
 }
 
 // parseMapLine parses "start-end perms offset major:minor inode   path".
-func parseMapLine(line string) (Map, error) {
-	bad := func() (Map, error) { return Map{}, fmt.Errorf("maps line %q: not understood", line) }
-	var m Map
-	var f [5]string
-	rest := line
-	for i := range f {
-		rest = strings.TrimLeft(rest, " ")
-		f[i], rest, _ = strings.Cut(rest, " ")
+func parseMapLine(line []byte) (m Map, path []byte, ok bool) {
+	ok = true
+	hex := func(end byte) (n uint64) { // strconv would take most of the time
+		i := 0
+		for ; i < len(line) && line[i] != end; i++ {
+			digit := line[i] - '0'
+			if digit > 9 {
+				digit = line[i] - 'a' + 10
+				ok = ok && 'a' <= line[i] && line[i] <= 'f'
+			}
+			n = n<<4 | uint64(digit)
+		}
+		ok, line = ok && 0 < i && i <= 16, line[min(i+1, len(line)):]
+		return n
 	}
-	lo, hi, ok := strings.Cut(f[0], "-")
-	if !ok || len(f[1]) != 4 {
-		return bad()
-	}
-	major, minor, ok := strings.Cut(f[3], ":")
-	if !ok {
-		return bad()
-	}
-	var errs [6]error
-	var maj, mnr uint64
-	m.Start, errs[0] = strconv.ParseUint(lo, 16, 64)
-	m.End, errs[1] = strconv.ParseUint(hi, 16, 64)
-	m.Offset, errs[2] = strconv.ParseUint(f[2], 16, 64)
-	maj, errs[3] = strconv.ParseUint(major, 16, 32)
-	mnr, errs[4] = strconv.ParseUint(minor, 16, 32)
-	m.Ino, errs[5] = strconv.ParseUint(f[4], 10, 64)
-	if cmp.Or(errs[:]...) != nil || m.Start >= m.End {
-		return bad()
+	m.Start, m.End = hex('-'), hex(' ')
+	perms, line, _ := bytes.Cut(line, []byte(" "))
+	m.Offset = hex(' ')
+	m.Dev = unix.Mkdev(uint32(hex(':')), uint32(hex(' '))) //nolint:gosec // 12 and 20 bits
+	inode, path, _ := bytes.Cut(line, []byte(" "))
+	var err error
+	if m.Ino, err = strconv.ParseUint(string(inode), 10, 64); err != nil || !ok || len(perms) != 4 || m.Start >= m.End {
+		return m, nil, false
 	}
 	for i, bit := range []struct {
 		char byte
 		prot uint32
 	}{{'r', unix.PROT_READ}, {'w', unix.PROT_WRITE}, {'x', unix.PROT_EXEC}} {
-		switch f[1][i] {
+		switch perms[i] {
 		case bit.char:
 			m.Prot |= bit.prot
 		case '-':
 		default:
-			return bad()
+			return m, nil, false
 		}
 	}
-	m.Shared = f[1][3] == 's'
-	m.Dev = unix.Mkdev(uint32(maj), uint32(mnr))
-	m.Path = unescape(strings.TrimLeft(rest, " "))
-	m.Path, m.Gone = CutDeleted(m.Path)
-	return m, nil
+	m.Shared = perms[3] == 's'
+	return m, bytes.TrimLeft(path, " "), true
 }

@@ -15,6 +15,7 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -88,6 +89,11 @@ type noProcess struct{ error }
 func (noProcess) Error() string   { return unix.ESRCH.Error() }
 func (e noProcess) Unwrap() error { return e.error }
 
+// buffer holds the maps of an MPI process. Most files are far shorter, and a checkpoint reads thousands.
+type buffer [128 << 10]byte
+
+var buffers = sync.Pool{New: func() any { return new(buffer) }}
+
 // readWhole is os.ReadFile without the poller and the finalizer, which cost more than most reads of /proc.
 func readWhole(path string) ([]byte, error) {
 	fd, err := again(func() (int, error) { return unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0) })
@@ -95,17 +101,19 @@ func readWhole(path string) ([]byte, error) {
 		return nil, &os.PathError{Op: "open", Path: path, Err: err}
 	}
 	defer func() { _ = unix.Close(fd) }() // read only
-	buf := make([]byte, 0, 4<<10)         // most are short
+	scratch := buffers.Get().(*buffer)    //nolint:errcheck,forcetypeassert // as New returns
+	defer buffers.Put(scratch)
+	buf := scratch[:0]
 	for {
 		if len(buf) == cap(buf) {
-			buf = slices.Grow(buf, max(cap(buf), 16<<10))
+			buf = slices.Grow(buf, cap(buf))
 		}
 		n, err := again(func() (int, error) { return unix.Read(fd, buf[len(buf):cap(buf)]) })
 		if err != nil {
 			return nil, &os.PathError{Op: "read", Path: path, Err: err}
 		}
 		if buf = buf[:len(buf)+n]; n == 0 {
-			return buf, nil
+			return bytes.Clone(buf), nil
 		}
 	}
 }
@@ -151,12 +159,10 @@ func listNumbers(pid int, dir string) ([]int, error) {
 
 // Numbered lists the numeric names in a directory, ascending. Those of "/proc" are the processes.
 func Numbered(dir string) ([]int, error) {
-	d, err := os.Open(dir)
-	if err != nil {
+	names, err := readNames(dir)
+	if names == nil && err != nil {
 		return nil, err
 	}
-	defer func() { _ = d.Close() }() // read only
-	names, err := d.Readdirnames(-1)
 	out := make([]int, 0, len(names))
 	for _, name := range names {
 		if n, err := strconv.Atoi(name); err == nil {
@@ -167,6 +173,27 @@ func Numbered(dir string) ([]int, error) {
 	return out, err
 }
 
+// readNames lists a directory, as cheaply as readWhole reads a file.
+func readNames(dir string) (names []string, _ error) {
+	fd, err := again(func() (int, error) { return unix.Open(dir, unix.O_RDONLY|unix.O_CLOEXEC, 0) })
+	if err != nil {
+		return nil, &os.PathError{Op: "open", Path: dir, Err: err}
+	}
+	defer func() { _ = unix.Close(fd) }() // read only
+	buf := buffers.Get().(*buffer)        //nolint:errcheck,forcetypeassert // as New returns
+	defer buffers.Put(buf)
+	for {
+		n, err := again(func() (int, error) { return unix.Getdents(fd, buf[:]) })
+		if err != nil {
+			return names, &os.PathError{Op: "readdirent", Path: dir, Err: err}
+		}
+		if n == 0 {
+			return names, nil
+		}
+		_, _, names = unix.ParseDirent(buf[:n], -1, names)
+	}
+}
+
 // Environ returns the environment that process pid was started with, as "NAME=value".
 func Environ(pid int) ([]string, error) {
 	text, err := os.ReadFile(Path(pid, "environ"))
@@ -175,8 +202,8 @@ func Environ(pid int) ([]string, error) {
 
 // lines calls fn with "Key" and trimmed "value" of each "Key:\tvalue" line.
 func lines(text []byte, fn func(key, value string) error) error {
-	for line := range bytes.Lines(text) {
-		line := strings.TrimSuffix(string(line), "\n")
+	for line := range strings.Lines(string(text)) {
+		line := strings.TrimSuffix(line, "\n")
 		key, value, ok := strings.Cut(line, ":")
 		if !ok {
 			continue

@@ -46,6 +46,10 @@ func WatchFinalize(ctx context.Context, processes func() map[int]job.Rank) error
 func (l *Library) WatchFinalize(ctx context.Context, processes func() map[int]job.Rank, idle func(context.Context, func(context.Context) error) error) error {
 	var before map[int]bool
 	for range wait.Ticks(ctx, finalizeLook) {
+		running := false // to list the processes would lengthen a stall
+		if _ = idle(ctx, func(context.Context) error { running = true; return nil }); !running {
+			continue
+		}
 		now := map[int]bool{}
 		unread := sync.OnceValue(l.listUnread)
 		for pid := range processes() {

@@ -53,8 +53,12 @@ func trackable(maps []procfs.Map) (list []*procfs.Map) {
 	writable, code := map[uint64]bool{}, map[uint64]bool{} // by inode
 	for i := range maps {
 		m := &maps[i]
-		writable[m.Ino] = writable[m.Ino] || !m.Shared && m.Prot&unix.PROT_WRITE != 0
-		code[m.Ino] = code[m.Ino] || m.Prot&unix.PROT_EXEC != 0
+		if !m.Shared && m.Prot&unix.PROT_WRITE != 0 {
+			writable[m.Ino] = true
+		}
+		if m.Prot&unix.PROT_EXEC != 0 {
+			code[m.Ino] = true
+		}
 	}
 	for i := range maps {
 		m := &maps[i]
