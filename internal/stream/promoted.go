@@ -65,7 +65,7 @@ type promotion struct {
 	local, remote  netip.AddrPort
 	actual         flow   // of a Hosted pod: the real addresses
 	relay          *relay // of a Hosted pod: what the socket leads to; mostly nil
-	origin uint64 // see classKey; only a restore sets it
+	origin         uint64 // see classKey; only a restore sets it
 	room           int
 	deep           bool
 	queued         bool           // Queues has the socket, and no process

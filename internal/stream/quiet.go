@@ -23,7 +23,7 @@ import (
 type optionCache struct {
 	fetch    func(ctx context.Context, inodes []uint64) ([]netcall.History, error)
 	seed     maphash.Seed
-	restored map[uint64]bool // cookies of the sockets of the last restore
+	restored map[uint64]bool        // cookies of the sockets of the last restore
 	classes  map[classKey]*endClass // of the last Scan
 }
 
@@ -38,9 +38,9 @@ type classKey struct {
 
 // endClass is what the connections with one classKey have in common.
 type endClass struct {
-	options    image.SocketOptions
-	owned      bool // see hasOwner
-	usable     bool // it has been read, without an obstacle
+	options image.SocketOptions
+	owned   bool // see hasOwner
+	usable  bool // it has been read, without an obstacle
 }
 
 // ownOptions are those that change without a trace in the history.
