@@ -122,6 +122,7 @@ type TCPInfo struct {
 	Options   uint8  // TCPI_OPT_*
 	SndWScale uint8  // valid with TCPI_OPT_WSCALE
 	RcvWScale uint8  //
+	Backoff   uint8  // how often the timer for retransmissions or window probes has doubled
 	Unacked   uint32 // segments not acknowledged; listeners: length of the accept queue
 	Sacked    uint32 // listeners: the backlog
 	NotSent   uint32 // bytes never sent
@@ -139,6 +140,7 @@ func (s *Sys) TCPInfo(fd int) (TCPInfo, error) {
 	})
 	return TCPInfo{
 		State:     b[0],
+		Backoff:   b[4],
 		Options:   b[5],
 		SndWScale: b[6] & 15,
 		RcvWScale: b[6] >> 4,

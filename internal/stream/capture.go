@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -192,6 +193,9 @@ func (e *end) peekSend() ([]byte, error) {
 }
 
 func (e *end) captureRecv() error {
+	if err := e.admitLastBytes(); err != nil {
+		return err
+	}
 	for range captureTries {
 		start, n, err := e.recvRange()
 		if err != nil {
@@ -323,10 +327,14 @@ func (set *Set) Marks() []Mark {
 }
 
 func (set *Set) mark(e *end) Mark {
+	var unpaired *atomic.Bool
+	if e.promoted != nil && set.streams.promoted.hosted != nil {
+		unpaired = &e.promoted.unpaired
+	}
 	return Mark{
 		Flow: e.flow(), Rank: e.rank, Cookie: e.tcp.Cookie, State: e.state(),
 		WriteSeq: e.writeSeq, SendLen: len(e.tcp.Send),
-		RcvNxt: e.tcp.RecvSeq, RecvLen: len(e.tcp.Recv),
+		RcvNxt: e.tcp.RecvSeq, RecvLen: len(e.tcp.Recv), unpaired: unpaired,
 		Promoted: e.promoted != nil, Room: set.streams.promoted.roomFor(e), Hosted: set.streams.promoted.onHost() != nil,
 	}
 }

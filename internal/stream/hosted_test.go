@@ -85,7 +85,9 @@ func (p *hostedPod) checkpoint(name string) (*Record, error) {
 		return nil, err
 	}
 	peers, err := Pair(map[job.PodIndex][]Mark{0: set.Marks()})
-	formattest.Must(p.t, err)
+	if err != nil {
+		return nil, err
+	}
 	rec, err := set.Record()
 	formattest.Must(p.t, err)
 	_, err = set.Settle(ctx, rec, peers[0], Settling{Name: name, Replace: p.replace})

@@ -93,3 +93,34 @@ func openWindow(sys *kernel.Sys, fd, n int) error {
 	_, peekErr := sys.Peek(fd, make([]byte, 1), 0) // the kernel announces a larger window only after a read
 	return errors.Join(err, peekErr)
 }
+
+// coverWindow enlarges a receive buffer for good, up to most if it is fixed. A program that shrinks it after the handshake
+// leaves a window beyond it. The kernel drops what is sent there, and the sender waits ever longer, for up to two minutes.
+func coverWindow(sys *kernel.Sys, fd, most int) error {
+	before, err := sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF)
+	size := 2*before + 4*firstWindow
+	growErr := growBuffer(sys, fd, size)
+	after, afterErr := sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF)
+	if err := errors.Join(err, growErr, afterErr); err != nil || after > before || before >= most {
+		return err
+	}
+	return errors.Join(sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF, size/2), sys.SetSockInt(fd, unix.IPPROTO_TCP, unix.TCP_WINDOW_CLAMP, size/2))
+}
+
+// admitLastBytes makes room at an end whose peer the last checkpoint has not found. A socket that was closed is in no record,
+// so all that it has sent must arrive.
+func (e *end) admitLastBytes() error {
+	if e.promoted == nil || !e.promoted.unpaired.Swap(false) {
+		return nil
+	}
+	if r := e.promoted.relay; r != nil {
+		r.admit(maxQueue)
+	}
+	unread, err := e.sys.SockIoctl(e.fd(), unix.SIOCINQ)
+	if err != nil || unread == 0 {
+		return err
+	}
+	err = openWindow(e.sys, e.fd(), maxQueue)
+	_, pollErr := e.sys.Poll(e.fd(), unix.POLLRDHUP, 10) // else the next checkpoint finds them
+	return errors.Join(err, pollErr)
+}

@@ -1,11 +1,14 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/progress"
 )
@@ -53,8 +56,13 @@ func (t *talk) captureInFlight(ctx, bound context.Context) ([][]*transfer, error
 	batches, err := t.greet(limit)
 	ctx, stop := progress.WithTimeout(ctx, agreed)
 	defer stop()
+	var late *transfer
 	for i := 0; err == nil && i < len(batches); i++ {
 		err = t.withBatch(ctx, bound, batches[i], func() error {
+			found, err := t.findLateSender(bound, batches[i])
+			if late = cmp.Or(late, found); late != nil || err != nil {
+				return err
+			}
 			if err := t.takeBack(bound, batches[i]); err != nil {
 				return fmt.Errorf("stream: %w: %v: %w", ErrTorn, t.pod, err)
 			}
@@ -62,12 +70,42 @@ func (t *talk) captureInFlight(ctx, bound context.Context) ([][]*transfer, error
 		})
 		progress.Made()
 	}
-	if m := t.moves[0]; err != nil && !errors.Is(err, ErrTorn) {
+	m := t.moves[0]
+	if late != nil && err == nil {
+		m, err = late.move, errors.New("segments were dropped, and TCP waits before it sends them again")
+	}
+	if err != nil && !errors.Is(err, ErrTorn) {
 		err = &Refusal{Obstacles: []Obstacle{{
 			Rank: m.rank, FD: m.at, Flow: m.flow(), Retry: true, Reason: "bytes in flight cannot be captured: " + err.Error(),
 		}}}
 	}
 	return batches, err
+}
+
+// backoffMost bounds the doublings of the retransmission timeout, usually 0.2 s, for which a checkpoint waits.
+const backoffMost = 3
+
+// findLateSender returns a connection whose bytes would not arrive in time, or nil. Both pods find the same. Receivers that
+// have dropped segments get room for them, so that a later checkpoint finds none.
+func (t *talk) findLateSender(ctx context.Context, batch []*transfer) (late *transfer, _ error) {
+	mine := make([]uint8, len(batch))
+	for i, x := range batch {
+		if info, err := x.sys.TCPInfo(x.fd()); err != nil {
+			return nil, err
+		} else if info.Unacked > 0 {
+			mine[i] = info.Backoff
+		}
+	}
+	theirs, err := exchangeList(ctx, t, mine)
+	for i := 0; err == nil && i < len(batch); i++ {
+		if theirs[i] > 0 {
+			err = coverWindow(batch[i].sys, batch[i].fd(), t.set.streams.promoted.receiveMost)
+		}
+		if max(mine[i], theirs[i]) > backoffMost {
+			late = batch[i]
+		}
+	}
+	return late, err
 }
 
 // takeBack has the receivers return their bytes in flight, which the senders record and write again. Where a sender has
@@ -166,6 +204,9 @@ func (set *Set) installReplacements(ctx context.Context, transfers []*transfer, 
 		return nil
 	}
 	h, sockets := set.streams.promoted.hosted, map[uint64]int{}
+	if err := set.streams.queues.replace(transfers); err != nil {
+		return err
+	}
 	h.mu.Lock() // as in replace
 	defer h.mu.Unlock()
 	for _, x := range transfers {
@@ -180,4 +221,28 @@ func (set *Set) installReplacements(ctx context.Context, transfers []*transfer, 
 		h.add(r.cookie, r.promotion)
 	}
 	return how.Replace(ctx, sockets)
+}
+
+// replace is Settling.Replace for the connections that no process has accepted. q may be nil.
+func (q *Queues) replace(transfers []*transfer) error {
+	if q == nil {
+		return nil
+	}
+	byOld := map[*promotion]*replacement{}
+	for _, x := range transfers {
+		byOld[x.promoted] = x.replacement
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, waiting := range q.byListener {
+		for _, c := range where(waiting, func(c *Queued) bool { return byOld[c.promoted] != nil }) {
+			r := byOld[c.promoted]
+			file, err := q.files.Make(unix.FcntlInt(uintptr(r.fd()), unix.F_DUPFD_CLOEXEC, 0)) //nolint:gosec // a descriptor
+			if err = errors.Join(err, c.file.Close()); err != nil {
+				return err
+			}
+			c.file, c.promoted, r.queued = file, r.promotion, true
+		}
+	}
+	return q.files.Trim()
 }

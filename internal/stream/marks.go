@@ -6,6 +6,7 @@ import (
 	"encoding/gob"
 	"encoding/json"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/lampause/lampause/job"
 )
@@ -34,6 +35,8 @@ type Mark struct {
 	Room int `json:"room,omitempty"`
 	// Hosted means that a restore, too, has to put the bytes in flight into a connection of the hosts.
 	Hosted bool `json:"hosted,omitempty"`
+
+	unpaired *atomic.Bool // in the Hosted pod that has the end: set by Pair if the peer is missing
 }
 
 // Match is Pair for callers that only carry marks from pod to pod, such as the leader of older pods: it

@@ -86,8 +86,8 @@ func (r *Refusal) Retry() bool {
 }
 
 // Pair joins the marks of all pods of a job: the result holds, for every pod,
-// the marks of the other ends of its connections, in the order of its own. It
-// is pure. The marks of op freeze, which have no sequence numbers, can be
+// the marks of the other ends of its connections, in the order of its own.
+// The marks of op freeze, which have no sequence numbers, can be
 // paired as well: then only the addresses and states count.
 //
 // An end whose peer no process holds has no mark in the result; that is allowed
@@ -156,6 +156,9 @@ func check(m, peer Mark, paired bool) string {
 	case m.State == stateSynSent || m.State == stateSynRecv:
 		return "connection is being set up"
 	case !paired && !finReceived(m.State):
+		if m.unpaired != nil {
+			m.unpaired.Store(true)
+		}
 		return "the other end is in no process of the job"
 	case paired && (peer.State == stateSynSent || peer.State == stateSynRecv):
 		return "" // the obstacle is named at the peer

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -63,9 +64,10 @@ type promotions struct {
 type promotion struct {
 	was            image.TCPEnd // the pod's socket, without its bytes
 	local, remote  netip.AddrPort
-	actual         flow   // of a Hosted pod: the real addresses
-	relay          *relay // of a Hosted pod: what the socket leads to; mostly nil
-	origin         uint64 // see classKey; only a restore sets it
+	origin         uint64      // see classKey; only a restore sets it
+	actual         flow        // of a Hosted pod: the real addresses
+	relay          *relay      // of a Hosted pod: what the socket leads to; mostly nil
+	unpaired       atomic.Bool // see admitLastBytes
 	room           int
 	deep           bool
 	queued         bool           // Queues has the socket, and no process

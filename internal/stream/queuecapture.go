@@ -118,7 +118,7 @@ func (q *Queues) describeAll(set *Set, l *end) (err error) {
 			return true
 		}
 		if err == nil {
-			e := &end{held: held{c.file}, sys: q.sys, rank: l.rank, at: l.at, pinned: true}
+			e := &end{held: held{c.file}, sys: q.sys, rank: l.rank, at: l.at, pinned: q.hosted == nil}
 			err = errors.Join(set.addQueued(l, e, &known), q.files.Trim())
 			c.promoted = e.promoted
 			q.markQueued(c, true)

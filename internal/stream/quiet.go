@@ -245,7 +245,7 @@ func (set *Set) captureClassified(e *end) error {
 	if e.hasUrgentByte() {
 		return e.refuseNow(urgentData)
 	}
-	if e.steady {
+	if e.steady && !e.promoted.unpaired.Load() {
 		unread := make([]byte, e.counters.Unread)
 		if n, err := e.sys.Peek(e.fd(), unread, 0); err != nil || n == len(unread) {
 			e.tcp.Recv, e.tcp.RecvSeq, e.gotRecv = unread, uint32(e.counters.Received)-e.promoted.received, err == nil //nolint:gosec // likewise

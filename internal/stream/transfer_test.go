@@ -141,6 +141,72 @@ func TestHostedRelayEnds(t *testing.T) {
 	q.wantRead("client", q.fds[2], q.fds[1], back)
 }
 
+// retryCheckpoint repeats a checkpoint for as long as it is refused for now.
+func (p *hostedPod) retryCheckpoint() (refusals int) {
+	for ctx := testCtx(p.t); ; refusals++ {
+		var refusal *Refusal
+		if _, err := p.checkpoint(fmt.Sprint("try", refusals)); !errors.As(err, &refusal) || !refusal.Retry() || sleep(ctx, pollSlice) != nil {
+			must(p.t, err)
+			return refusals
+		}
+	}
+}
+
+// The receiver of a sender that has closed gets its bytes and addresses back, also where no buffer holds the bytes.
+func TestHostedClosedSender(t *testing.T) {
+	limitBuffers(t, 6<<20, 4<<20)
+	p := usualPod(t)
+	listener, at := p.listen()
+	client, server := p.dial(at), p.accept(listener)
+	sent := p.write(client, rand.NewChaCha8([32]byte{}), 2500000)
+	must(t, unix.Dup3(listener, client, unix.O_CLOEXEC))
+	p.fds = []int{server}
+	p.retryCheckpoint()
+	small := p.rebuild(func() { limitBuffers(t, 256<<10, 128<<10) })
+	for _, q := range []*hostedPod{p, small, small.rebuild(func() { limitBuffers(t, 6<<20, 4<<20) })} {
+		s := &stage{t: t}
+		s.expect(q.fds[0], string(sent))
+		s.expectEnd(q.fds[0])
+	}
+}
+
+// A receive buffer that the program has shrunk below its window only postpones the checkpoint.
+func TestHostedShrunkReceiver(t *testing.T) {
+	tier.Engine(t)
+	p := usualPod(t)
+	listener, at := p.listen()
+	client, server := p.dial(at), p.accept(listener)
+	must(t, p.sys.SetSockInt(server, unix.SOL_SOCKET, unix.SO_RCVBUF, 4096))
+	sent := p.write(client, rand.NewChaCha8([32]byte{}), 1<<20)
+	ctx := testCtx(t)
+	for info := (kernel.TCPInfo{}); info.Backoff <= backoffMost; info, _ = p.sys.TCPInfo(client) {
+		must(t, sleep(ctx, pollSlice))
+	}
+	t.Logf("%d refusals", p.retryCheckpoint())
+	for _, q := range []*hostedPod{p, p.rebuild(func() {})} {
+		q.wantRead("server", q.fds[1], q.fds[2], sent)
+	}
+}
+
+// A connection that no process has accepted can get a relay, too.
+func TestQueuedConnectionWithoutRoom(t *testing.T) {
+	inBothNetworks(t, func(t *testing.T, p *queuePod) {
+		listener := p.listen()
+		must(t, p.sys.SetSockInt(listener, unix.SOL_SOCKET, unix.SO_RCVBUF, 65536))
+		client, sent := p.dial(), counting(0, 400000)
+		_, err := sendAll(testCtx(t), p.sys, client, sent)
+		must(t, errors.Join(err, p.sys.Shutdown(client, unix.SHUT_WR)))
+		for range 2 {
+			if rec, err := p.checkpoint(); err != nil || rec.Bytes() != int64(len(sent)) {
+				t.Fatalf("the record lacks bytes: %v", err)
+			}
+		}
+		server := p.accept(listener)
+		p.expect(server, string(sent))
+		p.expectEnd(server)
+	})
+}
+
 // meetingPoint makes the authenticated connections between the pods of a test.
 type meetingPoint struct {
 	mu      sync.Mutex
