@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/internal/stream/datagram"
 	"github.com/lampause/lampause/process"
 )
 
@@ -56,6 +57,9 @@ type socketSources interface {
 
 // SupplyDescriptions gets the open file descriptions that lead outside the image.
 func (b *builder) SupplyDescriptions(ctx context.Context) error {
+	if from, ok := b.cfg.Sources.(interface{ Datagrams() *datagram.Relay }); ok {
+		b.descs.Datagrams = from.Datagrams()
+	}
 	for i := range b.m.Descriptions {
 		d := &b.m.Descriptions[i]
 		if !fdkind.Of(d).Supplied {

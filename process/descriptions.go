@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/internal/stream/datagram"
 	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/job"
 )
@@ -49,6 +50,8 @@ type Descriptions struct {
 	BindInside func(fd int, name []byte) error
 	// MakeWay makes live UDP sockets that are not kept release their addresses. Nil: there are none.
 	MakeWay func(udp *message.UDP) error
+	// Datagrams gets the UDP sockets of a pod in the network of its host. It is nil elsewhere.
+	Datagrams *datagram.Relay
 
 	aside  *aside.Store // of Guard
 	tables []*table     // since Install
@@ -66,6 +69,7 @@ func (x *Descriptions) restorer() *fdkind.Restorer {
 	return &fdkind.Restorer{
 		Held: &x.held, Sys: x.Sys, Want: x.Want, Root: x.Root, Files: x.Files, Bound: x.Bound, Store: x.storage(), File: x.file, Put: x.put, Undone: x.undone,
 		NowIs: x.NowIs, PID: x.PID, Note: x.Note, BindInside: x.BindInside, MakeWay: x.MakeWay, ResetLength: x.resetLength,
+		Datagrams: x.Datagrams,
 	}
 }
 

@@ -38,7 +38,9 @@ const (
 	Accept    Op = "accept"    // without waiting for a client
 	SockName  Op = "sockname"  // Reply.Addr
 	PeerName  Op = "peername"  // likewise
-	Datagram  Op = "datagram"  // the caller is about to send one to Addr
+	Datagram  Op = "datagram"  // the caller is about to send one to Addr; Reply.Addr is its alias
+	Sent      Op = "sent"      // it has done so
+	Sender    Op = "sender"    // Reply.Addr is the peer whose alias is Addr
 	Interface Op = "interface" // Reply.Link and Host; it has no socket
 )
 
@@ -49,6 +51,8 @@ type Request struct {
 	Backlog int
 	Sure    bool // the caller waits for the result, whatever happens
 	MPI     bool // Connect and Accept, with Pod.Guards: the caller LoadsMPI
+
+	Unwatched bool // Bind and Sent: sendmsg(2) and recvmsg(2) on this UDP socket are not intercepted
 }
 
 // Reply is the result of a call.
@@ -60,6 +64,8 @@ type Reply struct {
 	Family int        // of Addr, if it is not the socket's
 	Link   string     // the interface that has Host
 	Host   netip.Addr // the address that the pod's own stands for
+
+	Group bool // Datagram: it is a broadcast or multicast, whose alias depends on the socket
 }
 
 // Pod is what pod-init knows of the network from its start.

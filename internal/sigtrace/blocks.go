@@ -40,13 +40,13 @@ func (c call) blocks() bool {
 		return c.waitsFor(0, unix.POLLOUT)
 	case unix.SYS_SENDMSG:
 		return c.args[2]&unix.MSG_DONTWAIT == 0 && c.waitsFor(0, unix.POLLOUT)
-	case unix.SYS_SENDTO:
+	case unix.SYS_SENDTO, unix.SYS_SENDMMSG:
 		return c.args[3]&unix.MSG_DONTWAIT == 0 && c.waitsFor(0, unix.POLLOUT)
 	case unix.SYS_ACCEPT, unix.SYS_ACCEPT4:
 		return c.waitsFor(0, unix.POLLIN)
 	case unix.SYS_RECVMSG:
 		return c.args[2]&unix.MSG_DONTWAIT == 0 && c.waitsFor(0, unix.POLLIN)
-	case unix.SYS_RECVFROM:
+	case unix.SYS_RECVFROM, unix.SYS_RECVMMSG:
 		return c.args[3]&unix.MSG_DONTWAIT == 0 && c.waitsFor(0, unix.POLLIN)
 	case unix.SYS_SENDFILE:
 		return c.waitsFor(0, unix.POLLOUT) || c.waitsFor(1, unix.POLLIN)

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/stream/datagram"
 )
 
 // Hosted is the table of sockets of a pod that has no network namespace. Processes and records know a socket by its
@@ -27,14 +27,14 @@ type Hosted struct {
 	processes func() []int
 	buffers   hostBuffers
 	finder    kernel.TCPFinder
+	udp       *datagram.Relay
 	syn       uint32 // what the kernel counts as sent by a client that has only connected
 	guardMost int
 
-	host      netip.Addr          // for which self stands
-	dialed    map[flow]*dialing   // by the real addresses
-	flows     map[flow]bool       // virtual addresses that connections have, or have had lately
-	datagrams map[uint64]struct{} // UDP sockets that have addressed other pods
-	sweepAt   int                 // the size of byCookie
+	host    netip.Addr        // for which self stands
+	dialed  map[flow]*dialing // by the real addresses
+	flows   map[flow]bool     // virtual addresses that connections have, or have had lately
+	sweepAt int               // the size of byCookie
 
 	meetings sync.Map // name -> chan int; see join
 }
@@ -64,7 +64,7 @@ func (s *Streams) OnHost(self netip.Addr, hosts Hosts, processes func() []int, g
 	h := &Hosted{
 		promotions: o.promoted, self: self, processes: processes, guardMost: limit / 4, sweepAt: sweepLeast,
 		portTable: newPortTable(self),
-		dialed:    map[flow]*dialing{}, flows: map[flow]bool{}, datagrams: map[uint64]struct{}{},
+		dialed:    map[flow]*dialing{}, flows: map[flow]bool{}, udp: datagram.New(s.sys, self),
 	}
 	if h.buffers, err = readHostBuffers(s.sys); err != nil {
 		return nil, nil, fmt.Errorf("stream: limits of buffers: %w", err)
@@ -218,34 +218,4 @@ func (h *Hosted) follow(set *Set) {
 	}
 	h.prune()
 	h.keepPorts(func(p *port) bool { return set.byCookie[p.cookie] != nil })
-}
-
-// NoteDatagrams records that a UDP socket sends to another pod.
-func (h *Hosted) NoteDatagrams(fd int) error {
-	cookie, err := h.sys.SockCookie(fd)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.datagrams[cookie] = struct{}{}
-	return err
-}
-
-// AdmitUDP returns why a UDP socket cannot be part of a checkpoint, or "". In the host's network it marks u so that it can
-// be bound on any other host. s may be nil.
-func (s *Streams) AdmitUDP(fd int, u *image.UDPEnd) (why string) {
-	if s == nil || s.promoted.onHost() == nil {
-		return ""
-	}
-	h := s.promoted.hosted
-	cookie, _ := h.sys.SockCookie(fd) // it has been described
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if _, sends := h.datagrams[cookie]; sends {
-		return "it sends datagrams to another node, which cannot follow a move without network namespaces"
-	}
-	if at, err := netip.ParseAddrPort(u.Local); err == nil && at.Addr() == h.host && u.Remote == "" {
-		if u.Away = true; len(u.Queue) > 0 {
-			return "it has unread datagrams at an address of this host"
-		}
-	}
-	return ""
 }

@@ -92,6 +92,7 @@ func (s *Streams) Restore(ctx context.Context, rec *Record, live *Set, gen uint6
 		return r, nil
 	}
 	if h := s.promoted.onHost(); h != nil {
+		h.udp.Restart(gen)
 		if err := r.restoreHosted(ctx, h, gen); err != nil {
 			return nil, err
 		}

@@ -242,6 +242,9 @@ func decodeFallocate(r *request, in *call.Intent) error {
 
 // decodeSetFlags is for a descriptor that loses O_APPEND.
 func decodeSetFlags(r *request, in *call.Intent) error {
+	if r.Int(1) != unix.F_SETFL { // by the rule of another handler
+		return errHarmless
+	}
 	if info, err := r.Thread.FDInfo(r.Thread.ID, r.Int(0)); err == nil && info.Flags&unix.O_APPEND == 0 {
 		return errHarmless
 	}

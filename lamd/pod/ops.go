@@ -183,6 +183,9 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch, live bool) (podapi
 	if err = s.mpi.Started(ends); err == nil && s.consent.Unasked() { // it appeared while others were being stopped
 		err = errUnasked
 	}
+	if err == nil && s.onHost != nil {
+		err = s.onHost.FlushDatagrams(ctx)
+	}
 	if err == nil && (heldSince() || !s.lease.Valid()) {
 		err = errors.New("the ranks were suspended meanwhile")
 	}

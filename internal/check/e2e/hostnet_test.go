@@ -108,6 +108,16 @@ mpiexec.mpich -n 2 -ppn 1 pairs -n 3 -m 100000 && mpirun.openmpi -n 2 -N 1 pairs
 except ConnectionResetError:
     pass`, remote.Port)))
 	m.must("lam", "checkpoint", id.String())
+	swapPods(m, id)
+	formattest.Must(m.t, os.WriteFile(m.dir+"/c", nil, 0o644))
+	if out := r.endsWith(0); out != "at c\n"+want {
+		m.t.Errorf("the programs say\n%s\nwant\n%s", out, want)
+	}
+	unvisited()
+}
+
+// swapPods exchanges the pods of a job on h1 and h2.
+func swapPods(m *machines, id job.ID) {
 	move := func(pod int, to job.NodeID) {
 		others := slices.DeleteFunc([]string{"h1", "h2", "h3", "h4"}, func(h string) bool {
 			return h == string(to) || h == string(m.nodeOf(id, 0)) || h == string(m.nodeOf(id, 1))
@@ -126,9 +136,4 @@ except ConnectionResetError:
 	move(0, "h4")
 	move(1, "h1")
 	move(0, "h2")
-	formattest.Must(m.t, os.WriteFile(m.dir+"/c", nil, 0o644))
-	if out := r.endsWith(0); out != "at c\n"+want {
-		m.t.Errorf("the programs say\n%s\nwant\n%s", out, want)
-	}
-	unvisited()
 }

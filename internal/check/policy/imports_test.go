@@ -65,7 +65,7 @@ func layers() []struct {
 		{"internal/proc", []string{"job", "image", "internal/kernel"}, "one process"},
 		{"internal/sigtrace", []string{"internal/kernel", "internal/proc"}, "the tracer in an init"},
 		{"internal/intercept", []string{"internal/kernel", "internal/proc", "internal/sigtrace"}, "stops calls; knows no handler"},
-		{"internal/view", []string{"internal/netnames", "internal/fileid", "internal/intercept", "internal/kernel", "internal/netcall", "internal/proc", "internal/rankenv", "internal/unmapped"}, "handlers; they know no backend"},
+		{"internal/view", []string{"internal/netnames", "internal/fileid", "internal/intercept", "internal/kernel", "internal/netcall", "internal/proc", "internal/rankenv", "internal/stream/datagram", "internal/unmapped"}, "handlers; they know no backend"},
 		{"internal/stream", []string{"internal/netnames", "job", "image", "internal/kernel", "internal/proc"}, "byte streams"},
 		{"membership", []string{"job"}, "a sibling; gossip knows no jobs"},
 		{"scheduler", []string{"job", "internal/usertext", "internal/apierror", "internal/podapi", "internal/control", "internal/host/statefile", "internal/trust"}, "a sibling"},

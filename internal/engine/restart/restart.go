@@ -20,6 +20,7 @@ import (
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/state/identity"
 	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/stream/datagram"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/migrate"
@@ -196,6 +197,9 @@ type sources struct {
 	pod *Pod
 	migrate.Sources
 }
+
+// Datagrams returns process.Descriptions.Datagrams.
+func (s sources) Datagrams() *datagram.Relay { return s.pod.Sockets.Datagrams() }
 
 // Socket returns a connection of the image.
 func (s sources) Socket(cookie uint64) *fdstore.File { return s.pod.Sockets.File(cookie) }

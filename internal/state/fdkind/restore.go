@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/stream/datagram"
 	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/job"
 )
@@ -66,6 +67,7 @@ type Restorer struct {
 	Note       func(job.Note)
 	BindInside func(fd int, name []byte) error
 	MakeWay    func(udp *message.UDP) error
+	Datagrams  *datagram.Relay
 	// ResetLength gives a regular file that is open for writing its length back, as the policy requires.
 	ResetLength func(f *image.FileState, flags, fd int, st *unix.Statx_t) error
 }

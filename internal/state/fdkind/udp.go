@@ -28,7 +28,7 @@ func captureUDP(t *Inventory, d *Description, o *Descriptor) error {
 	return d.WithDup(func(fd int) error {
 		u, why, err := message.DescribeUDP(t.Sys, fd, t.Streams.Outside)
 		if why == "" && err == nil {
-			why = t.Streams.AdmitUDP(fd, u)
+			t.Streams.Datagrams().Describe(fd, u)
 		}
 		if why != "" {
 			t.RefuseForNow(o, "%s", why)
@@ -39,6 +39,9 @@ func captureUDP(t *Inventory, d *Description, o *Descriptor) error {
 }
 
 func sameUDP(t *Inventory, want *image.Description, o *Descriptor) bool {
+	if t.Streams.Datagrams() != nil && want.UDP.Local != "" { // that address is a virtual one
+		return false
+	}
 	return want.UDP.Family == o.ID.family && want.UDP.Local == o.ID.name &&
 		(want.UDP.ShutR || !o.ID.shutR) && (want.UDP.ShutW || !o.ID.shutW) && !holdsBack(t, o)
 }
@@ -75,6 +78,7 @@ func makeUDP(x *Restorer) (err error) {
 	if x.udp, err = message.NewUDP(x.Sys, x.Store, x.Want); err != nil {
 		return err
 	}
+	x.udp.Relay = x.Datagrams
 	for i := range x.Want {
 		if live := x.File(i + 1); live != nil && x.Want[i].UDP != nil {
 			x.udp.KeepFile(i+1, live)

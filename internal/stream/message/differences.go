@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/stream/datagram"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
@@ -40,6 +41,11 @@ func Differences(sys *kernel.Sys, fd int, want *image.Description) (list []strin
 		number("listening", unix.SO_ACCEPTCONN, listens)
 	case want.UDP != nil:
 		s, set = options(sys, fd, want.UDP.Family), want.UDP.SocketOptions
+		if datagram.IsRelayed(sys, fd) { // the relay has its address
+			set.Options = maps.Clone(set.Options)
+			delete(set.Options, sockopt.V6Only)
+			break
+		}
 		name, _, _, failed := UDPName(sys, fd)
 		was := want.UDP.Local
 		if isClient(want.UDP) { // only its port is kept on another machine

@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
+	"github.com/lampause/lampause/internal/stream/datagram"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
@@ -130,6 +131,9 @@ func shutForWriting(sys *kernel.Sys, fd int, local netip.AddrPort) (bool, error)
 
 // UDP makes the UDP sockets of an image, by description, from 1.
 type UDP struct {
+	// Relay, unless nil, gets the new sockets that have an address.
+	Relay *datagram.Relay
+
 	sys     *kernel.Sys
 	store   *fdstore.Store
 	sockets map[int]*udpSocket
@@ -233,6 +237,12 @@ func (x *UDP) make(k *udpSocket) (err error) {
 		return err
 	}
 	if err := o.Buffers(k.want.SocketOptions); err != nil { // the queue has to fit
+		return err
+	}
+	if k.local.IsValid() && x.Relay != nil {
+		rest := *k.want // for Fill
+		rest.SocketOptions, err = x.Relay.Restore(k.file.FD(), k.want, k.local, k.remote)
+		k.want, rest.Queue = &rest, nil
 		return err
 	}
 	if k.local.IsValid() {

@@ -20,6 +20,9 @@ const (
 	groups = "groups" // multicast groups: address%device, separated by blanks
 )
 
+// Filter is the key of a socket filter.
+const Filter = filter
+
 const dropAll = "0600000000000000" // the program that returns 0, of kernel.TCPDropAll
 
 // interfaces are options that name an interface by its number.

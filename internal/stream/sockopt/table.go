@@ -40,6 +40,9 @@ type option struct {
 	byteWide bool
 }
 
+// V6Only is the key of IPV6_V6ONLY.
+const V6Only = "v6only"
+
 // Keys of options that callers look at. They are read here and set by their own code,
 // as repair mode and the size of queues depend on them.
 const (
@@ -119,7 +122,7 @@ func ipOptions() []option {
 
 func ipv6Options() []option {
 	return []option{
-		{name: "v6only", level: unix.IPPROTO_IPV6, opt: unix.IPV6_V6ONLY, on: Listen | UDP, v6: true}, // bind changes that of a connection
+		{name: V6Only, level: unix.IPPROTO_IPV6, opt: unix.IPV6_V6ONLY, on: Listen | UDP, v6: true}, // bind changes that of a connection
 		{name: "v6_tclass", level: unix.IPPROTO_IPV6, opt: unix.IPV6_TCLASS, on: inet, v6: true},
 		{name: "v6_hops", level: unix.IPPROTO_IPV6, opt: unix.IPV6_UNICAST_HOPS, on: inet, v6: true},
 		{name: "v6_mtu_discover", level: unix.IPPROTO_IPV6, opt: unix.IPV6_MTU_DISCOVER, on: inet, v6: true},

@@ -119,23 +119,30 @@ func isIdle(fd int) bool {
 
 // awaitClient waits as accept(2) would.
 func (c acceptCall) awaitClient() {
+	if c.network.waited.Store(c.TID, true); c.awaitReadable(c.began) {
+		c.requestClient()
+	}
+}
+
+// awaitReadable waits as a call on a blocking socket would since began. It returns false if the call has ended instead.
+func (c *socketCall) awaitReadable(began time.Time) bool {
 	micros, _ := c.sys.SockTimeout(c.socket, unix.SO_RCVTIMEO) // it is open
 	limit, expired, interrupted := time.Duration(micros)*time.Microsecond, unix.EAGAIN, proc.InterruptedTimed
 	if micros == 0 {
 		limit, expired, interrupted = time.Hour, proc.Restart, proc.Interrupted
 	}
-	if c.network.waited.Store(c.TID, true); c.AwaitInput(c.Int(0), limit, expired) {
-		return
+	if c.AwaitInput(c.Int(0), limit, expired) {
+		return false
 	}
-	for micros == 0 || time.Since(c.began) < limit {
+	for micros == 0 || time.Since(began) < limit {
 		if ready, err := c.sys.Poll(c.socket, unix.POLLIN, int(intercept.LookEvery.Milliseconds())); ready != 0 || err != nil {
-			c.requestClient()
-			return
+			return true
 		}
 		if c.MustYield() {
 			c.yield(interrupted)
-			return
+			return false
 		}
 	}
 	c.finish(0, unix.EAGAIN)
+	return false
 }

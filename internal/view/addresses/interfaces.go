@@ -99,7 +99,8 @@ func (c *socketCall) listAddresses(place *netcall.Reply) {
 func (c *socketCall) openRouting() {
 	kind := c.Int(1)
 	opening := intercept.Opening{
-		First: firstRouting, Last: lastRouting, CloseOnExec: kind&unix.SOCK_CLOEXEC != 0, Free: freeRouting,
+		First: firstRouting, Last: lastRouting, CloseOnExec: kind&unix.SOCK_CLOEXEC != 0,
+		Free: func(c *intercept.Call) int { return freeNumber(c, firstRouting, lastRouting) },
 		Open: func() (int, error) { return unix.Socket(unix.AF_NETLINK, kind|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE) },
 	}
 	if c.commit() && !c.OpenInRange(opening) {
@@ -107,9 +108,9 @@ func (c *socketCall) openRouting() {
 	}
 }
 
-// freeRouting returns the caller's lowest free number for a routing socket, or none.
-func freeRouting(c *intercept.Call) int {
-	for n := firstRouting; n <= lastRouting; n++ {
+// freeNumber returns the caller's lowest free descriptor number in a range, or none.
+func freeNumber(c *intercept.Call, first, last int) int {
+	for n := first; n <= last; n++ {
 		if errors.Is(unix.Lstat(procfs.FDPath(c.Thread.ID, n), new(unix.Stat_t)), unix.ENOENT) {
 			return n
 		}

@@ -31,6 +31,7 @@ type Network struct {
 	accepting  atomic.Int32                  // calls with the supervisor, which may have taken a connection out of its queue for them
 	plain      sync.Map                      // devices and inodes; see notePlain
 	plainCount atomic.Uint32
+	aliases    aliasCache
 }
 
 // Connect precedes the first call.
@@ -44,11 +45,11 @@ func (*Network) Rules() []intercept.Rule {
 	on, is, isNot := intercept.On, intercept.Is, intercept.IsNot
 	from, to := intercept.AtLeast(0, firstRouting), intercept.AtMost(0, lastRouting)
 	messages := intercept.Frequent( // these calls also carry the messages of ranks
-		on(unix.SYS_RECVFROM, from, to, isNot(4, 0)),
+		on(unix.SYS_RECVFROM, isNot(4, 0)),
 		on(unix.SYS_RECVFROM, from, to, is(3, unix.MSG_DONTWAIT), is(2, 8192)), // of musl
 		on(unix.SYS_RECVMSG, from, to),
 		on(unix.SYS_SENDTO, isNot(5, 0), isNot(5, unix.SizeofSockaddrNetlink)))
-	return append(messages,
+	return append(append(messages, udpRules()...),
 		on(unix.SYS_BIND), on(unix.SYS_LISTEN), on(unix.SYS_CONNECT), on(unix.SYS_ACCEPT), on(unix.SYS_ACCEPT4),
 		on(unix.SYS_GETSOCKNAME), on(unix.SYS_GETPEERNAME),
 		on(unix.SYS_SOCKET, is(0, unix.AF_NETLINK), is(2, unix.NETLINK_ROUTE)),
@@ -71,6 +72,9 @@ func (n *Network) Handle(call *intercept.Call) bool {
 
 // decode returns what answers the call, or nil if the call is left to other handlers and the kernel.
 func (c *socketCall) decode() func() {
+	if answer, ours := c.decodeUDP(); ours {
+		return answer
+	}
 	switch c.NR {
 	case unix.SYS_BIND, unix.SYS_CONNECT:
 		return c.decodeAddressed(c.Args[1], c.Int(2))
@@ -135,11 +139,11 @@ func (c *socketCall) decodeAddressed(pointer uint64, size int) func() {
 	protocol, ofPod := c.identify(), c.network.Has(at.Addr())
 	q := netcall.Request{Addr: at}
 	switch {
-	case protocol != "TCP" && protocol != "UDP", family != c.family && protocol == "TCP":
+	case protocol != "TCP", family != c.family:
 		return nil
-	case c.NR == unix.SYS_BIND && (ofPod || protocol == "TCP"):
+	case c.NR == unix.SYS_BIND:
 		q.Op = netcall.Bind
-	case c.NR == unix.SYS_CONNECT && (ofPod || protocol == "TCP" && (at.Addr().IsLoopback() || at.Addr().IsUnspecified())):
+	case c.NR == unix.SYS_CONNECT && (ofPod || at.Addr().IsLoopback() || at.Addr().IsUnspecified()):
 		q.Op, c.prompt = netcall.Connect, protocol == "TCP"
 		return func() { q.MPI = c.hasMPI(); c.forward(q) }
 	case ofPod:

@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/netcall"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -28,7 +27,7 @@ func (n *Network) Serve(q *netcall.Call) {
 		return
 	}
 	go func() { // ends with the call
-		reply, err := c.make(c.Context())
+		reply, err := c.make()
 		c.Finish(reply, -1, err)
 	}()
 }
@@ -43,8 +42,8 @@ func (c *call) findPod() job.PodAddress {
 	return self
 }
 
-func (c *call) make(ctx context.Context) (reply netcall.Reply, err error) {
-	self, book := c.place()
+func (c *call) make() (reply netcall.Reply, err error) {
+	self, _ := c.place()
 	if c.Op == netcall.Interface {
 		return netcall.Reply{Link: c.Interface(), Host: self.Host}, nil
 	}
@@ -53,17 +52,17 @@ func (c *call) make(ctx context.Context) (reply netcall.Reply, err error) {
 		return reply, err
 	}
 	pod := c.findPod()
-	switch tcp := kind == unix.SOCK_STREAM; {
+	switch {
+	case kind == unix.SOCK_DGRAM:
+		return c.makeUDP()
 	case c.Op == netcall.Bind && pod.IP != self.IP:
 		err = unix.EADDRNOTAVAIL
-	case c.Op == netcall.Bind && tcp:
-		err = c.bind(c.Socket, c.Addr)
 	case c.Op == netcall.Bind:
-		err = c.withFamily(c.sys.Bind, netip.AddrPortFrom(self.Host, c.Addr.Port()))
+		err = c.bind(c.Socket, c.Addr)
 	case c.Op == netcall.Listen:
 		err = c.sockets.Listen(c.Socket, c.Backlog)
-	case c.Op == netcall.Connect, c.Op == netcall.Datagram:
-		return c.datagram(ctx, tcp, self, pod, book)
+	case c.Op == netcall.Datagram:
+		return c.refuseFastOpen()
 	case c.Op == netcall.SockName:
 		reply.Addr, _, reply.Family, err = c.sockets.Names(c.Socket)
 	default:
@@ -71,14 +70,6 @@ func (c *call) make(ctx context.Context) (reply netcall.Reply, err error) {
 		reply.GoOn = !reply.Addr.IsValid()
 	}
 	return reply, err
-}
-
-func (c *call) withFamily(do func(int, unix.Sockaddr) error, at netip.AddrPort) error {
-	family, err := c.sys.SockInt(c.Socket, unix.SOL_SOCKET, unix.SO_DOMAIN)
-	if err != nil {
-		return err
-	}
-	return do(c.Socket, kernel.Sockaddr(family, at))
 }
 
 // connect begins a TCP connection to a pod. The caller of a socket that blocks then repeats the call, which ignores its
@@ -121,38 +112,4 @@ func (c *call) dial(to netip.AddrPort, found answer) (reply netcall.Reply, err e
 		reply.GoOn, err = true, nil
 	}
 	return reply, err
-}
-
-// datagram handles UDP to the address of a pod. Its ports and senders are not translated, so it works only between pods
-// that are on their first hosts. A connect(2) also works later: programs use it to learn their own address.
-func (c *call) datagram(ctx context.Context, tcp bool, self, pod job.PodAddress, book []job.PodAddress) (netcall.Reply, error) {
-	goOn := netcall.Reply{GoOn: true}
-	if tcp { // the address counts only with MSG_FASTOPEN
-		if info, err := c.sys.TCPInfo(c.Socket); err == nil && info.State == unix.BPF_TCP_CLOSE {
-			return netcall.Reply{}, unix.EOPNOTSUPP
-		}
-		return goOn, nil
-	}
-	if c.Addr.Port() < firstUnprivileged {
-		return goOn, nil
-	}
-	if pod.IP != self.IP {
-		if err := c.sockets.NoteDatagrams(c.Socket); err != nil {
-			return netcall.Reply{}, err
-		}
-	}
-	takenForAnother := slices.ContainsFunc(book, func(a job.PodAddress) bool { return a.IP == self.Host && a.IP != self.IP })
-	switch {
-	case pod.Host == pod.IP && !takenForAnother:
-		return goOn, nil
-	case c.Op == netcall.Connect:
-		if err := c.Commit(); err != nil {
-			return netcall.Reply{}, err
-		}
-		return netcall.Reply{}, c.withFamily(c.sys.Connect, netip.AddrPortFrom(pod.Host, c.Addr.Port()))
-	}
-	c.warnOnce.Do(func() {
-		c.cfg.Warn("a datagram to " + pod.Hostname + " was refused: without network namespaces, UDP does not reach nodes that have moved")
-	})
-	return netcall.Reply{}, unix.ENETUNREACH
 }

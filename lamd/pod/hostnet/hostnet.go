@@ -54,7 +54,7 @@ type Network struct {
 	pod     netcall.Pod
 	made    chan *frames.Peers // for Run
 
-	warnOnce sync.Once
+	warned sync.Map // texts
 
 	mu    sync.Mutex // guards below
 	self  job.PodAddress
@@ -78,6 +78,7 @@ func New(cfg Config) *Network {
 // Keep gives the network its table of sockets.
 func (n *Network) Keep(sockets *stream.Hosted) {
 	n.sockets = sockets
+	sockets.Datagrams().SetPods(n.pod.Table, n.sendDatagrams)
 	sockets.UseNames(n.pod.Table)
 }
 

@@ -141,12 +141,6 @@ func TestConnectWaitsForItsPod(t *testing.T) {
 	}
 }
 
-// A datagram to a pod that has moved would reach another host.
-func TestDatagramToMovedPodFails(t *testing.T) {
-	p := newTestPod(t, 1)
-	p.want(unix.ENETUNREACH, netcall.Datagram, p.socket(unix.SOCK_DGRAM), netip.AddrPortFrom(p.other, 7000))
-}
-
 // A pod that has moved reaches the services of its first host, until the job takes their ports.
 func TestServicesStayOnTheFirstHost(t *testing.T) {
 	p := newTestPod(t, 7001)

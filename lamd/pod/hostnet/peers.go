@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/stream/datagram"
 	"github.com/lampause/lampause/job"
 )
 
@@ -16,6 +17,8 @@ import (
 type question struct {
 	From netip.AddrPort
 	To   netip.AddrPort
+
+	Datagrams *datagram.Batch // in place of a question
 }
 
 // answer is empty for no.
@@ -29,6 +32,10 @@ type answer struct {
 const firstUnprivileged = 1024
 
 func (n *Network) reply(q question) answer {
+	if q.Datagrams != nil {
+		n.sockets.Datagrams().Receive(q.Datagrams)
+		return answer{}
+	}
 	if q.From.IsValid() {
 		if c, ok := n.sockets.Vouch(q.From, q.To); ok {
 			return answer{Caller: &c}

@@ -45,7 +45,7 @@ type Plan struct {
 func (t *Table) Plan(e *fdkind.Epoch, ours *process.Descriptions, keeps func(want *image.Description, o *fdkind.Descriptor) bool) *Plan {
 	pl := &Plan{fdkind.Plan{Live: &t.Inventory, Descs: make([]fdkind.Planned, len(e.Descs))}, e, ours}
 	ours.Sys, ours.Want, ours.Root, ours.Files = t.Sys, e.Descs, e.Root, e.Files
-	ours.PID, ours.Bound, ours.MakeWay = e.PIDOf, t.Bound(), pl.MakeWay
+	ours.PID, ours.Bound, ours.MakeWay, ours.Datagrams = e.PIDOf, t.Bound(), pl.MakeWay, t.Streams.Datagrams()
 	type holder struct{ pid, num int }
 	holders := make([][]holder, len(e.Descs))
 	for _, q := range e.Procs {
