@@ -57,7 +57,7 @@ func withoutNetns(r Result) Result {
 	default:
 		return Result{
 			Check: r.Check, Status: Warn, Detail: r.Detail + ": jobs on several nodes use the hosts' own network",
-			Cure: "none is needed, except for lam boot --local and the trial restore of --preflight; " + strings.TrimSuffix(r.Cure, "; one node works without them"),
+			Cure: "none is needed, except for lam boot --local; " + strings.TrimSuffix(r.Cure, "; one node works without them"),
 		}
 	}
 	return r

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/netip"
 	"slices"
 
 	"github.com/lampause/lampause/internal/apierror"
@@ -68,7 +69,11 @@ func (s *supervisor) checkImage(ctx context.Context, e job.Epoch, w *job.Written
 	if err != nil || !s.spec.Spec.Preflight || s.kept.Load() != nil {
 		return err
 	}
-	err = engine.TrialWithin(ctx, w.Dir, s.owner.UID, s.owner.GID, s.spec.Polled)
+	var hosted netip.Addr
+	if s.spec.Spec.InHostNetwork() {
+		hosted = s.spec.Spec.HostAddresses[s.spec.Placement.Pod]
+	}
+	err = engine.TrialAt(ctx, w.Dir, s.owner.UID, s.owner.GID, s.spec.Polled, hosted)
 	s.log.Info().Err(err).Uint64("epoch", uint64(e)).Msg("trial restore")
 	if errors.Is(err, trial.ErrSkipped) {
 		w.Stay.Notes = append(slices.Clip(w.Stay.Notes), err.Error())

@@ -69,8 +69,18 @@ func TestPreflightRequest(t *testing.T) {
 // TestTrialRestore: jobs of both MPIs pass --preflight undisturbed, and one that cannot be restored is ended.
 func TestTrialRestore(t *testing.T) {
 	tier.Cluster(t)
+	tryRestores(t)
+}
+
+func TestTrialRestoreInHostNetwork(t *testing.T) {
+	tier.Cluster(t)
+	tryRestores(t, "--network", "host")
+}
+
+func tryRestores(t *testing.T, bootFlags ...string) {
 	asOneUser(t, func(t *testing.T, u user) {
-		c := boot(t, u, 2, 1)
+		c := prepare(t, u)
+		c.bootAgain(2, 1, bootFlags...)
 		s := c.startStaged("1\n2\n3\n", "--preflight")
 		c.wantTrials(s.id)
 		s.pass(0, 1, 2)

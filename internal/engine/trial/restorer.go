@@ -47,6 +47,9 @@ func Main(ctx context.Context, args []string) error {
 		return err
 	}
 	forgetPlacement(img.Manifest())
+	if o.Hosted.IsValid() {
+		renameSockets(img.Manifest())
+	}
 	init, err := o.isolate(ctx, img.Manifest())
 	if err != nil {
 		return err
@@ -96,7 +99,12 @@ func (o *order) restore(ctx context.Context, init *sandbox.Sandbox, img *image.R
 		streams = stream.New(sys, -1, log)
 	}
 	var pod restart.Pod
-	err := pod.Connect(ctx, streams, img.Manifest(), img.Manifest().Incarnation+1)
+	var err error
+	if m := img.Manifest(); o.Hosted.IsValid() {
+		pod.Sockets, err = connectAlone(ctx, streams, m, o.Hosted)
+	} else {
+		err = pod.Connect(ctx, streams, m, m.Incarnation+1)
+	}
 	if err == nil {
 		err = pod.Build(ctx, init, img, migrate.Config{
 			Sys: sys, Log: log, Sources: deadEnds{}, Files: job.FilesTruncate, Fatal: true, Verified: true,

@@ -7,6 +7,8 @@
 // a network without a way out, and in a file tree in memory that holds placeholders for the job's files. So
 // it reaches no file, lock, socket or server, and what the job does meanwhile cannot make it fail. It does
 // not try the rollback of files, the comparison of inputs, or anything that depends on another node.
+//
+// A pod in the network of its host is tried there, too, with other addresses (hosted.go).
 package trial
 
 import (
@@ -15,6 +17,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/exec"
 	"runtime"
@@ -44,6 +47,8 @@ type Request struct {
 	Polled  job.PolledLimit `json:"-"` // likewise
 	// Pod is set by the supervisor of a pod, to the user and group that its ranks see.
 	Pod *sandbox.Owner
+	// Hosted is the address of a pod that is in the network of its host.
+	Hosted netip.Addr
 }
 
 // order is the standard input of the restorer.
@@ -96,8 +101,10 @@ func run(ctx context.Context, o order, img *image.Reader) (v verdict, err error)
 	if 2*need > free { // the job may still be growing
 		return v, fmt.Errorf("that needs %s of free memory, and there is %s; try a smaller case", job.SizeText(2*need), job.SizeText(free))
 	}
-	if o.Network, err = networkFor(img.Manifest()); err != nil {
-		return v, err
+	if !o.Hosted.IsValid() {
+		if o.Network, err = networkFor(img.Manifest()); err != nil {
+			return v, err
+		}
 	}
 	input, err := json.Marshal(o)
 	if err != nil {

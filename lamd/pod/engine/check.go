@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/checkpoint"
@@ -34,7 +35,14 @@ func Trial(ctx context.Context, dir string, uid, gid int) error {
 
 // TrialWithin is Trial under a polled limit of memory.
 func TrialWithin(ctx context.Context, dir string, uid, gid int, l job.PolledLimit) error {
-	return trial.Run(ctx, trial.Request{Command: []string{trial.Command}, Image: dir, Own: []string{private}, Polled: l, Pod: &sandbox.Owner{UID: uid, GID: gid}})
+	return TrialAt(ctx, dir, uid, gid, l, netip.Addr{})
+}
+
+// TrialAt is TrialWithin for a pod that has the address hosted in the hosts' network; for any other that is invalid.
+func TrialAt(ctx context.Context, dir string, uid, gid int, l job.PolledLimit, hosted netip.Addr) error {
+	return trial.Run(ctx, trial.Request{
+		Command: []string{trial.Command}, Image: dir, Own: []string{private}, Polled: l, Pod: &sandbox.Owner{UID: uid, GID: gid}, Hosted: hosted,
+	})
 }
 
 // check asks for every descriptor that a restore would ask for.
