@@ -41,7 +41,7 @@ func (b *builder) newDescriptions() *process.Descriptions {
 		guard = b.cfg.Guard()
 	}
 	return &process.Descriptions{
-		Sys: b.cfg.Sys, Want: b.m.Descriptions, Procs: procs, Root: b.root, Files: b.cfg.Files,
+		Sys: b.cfg.Sys, Want: b.m.Descriptions, Procs: procs, Root: b.root, Files: b.cfg.Files, Abstract: b.cfg.Abstract,
 		Undone: func(path string) bool {
 			return b.placed(path) || image.ContainerOnly(path) || b.cfg.Undone != nil && b.cfg.Undone(path)
 		},

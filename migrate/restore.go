@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/netnames"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/proc/proctree"
 	"github.com/lampause/lampause/internal/state/container"
@@ -43,6 +44,8 @@ type Config struct {
 	Permit  process.Permit
 	Guard   func() process.Guard // nil: the zero Guard
 	Workers int                  // goroutines that store pages, per process; default: its share of the cores
+	// Abstract translates the abstract names of unix sockets. It may be nil.
+	Abstract *netnames.Abstract
 	// Fatal has processes that are not released yet die with this one, instead of running on.
 	Fatal bool
 	// AwaitLocks is how long to wait for others to release file locks that the processes had.

@@ -22,5 +22,8 @@ func (c *Config) snapshotOptions(lean bool) snapshot.Options {
 }
 
 func (c *Config) rollbackOptions() rollback.Options {
-	return rollback.Options{Files: c.Files, Own: c.Own, Scratch: c.Scratch, Undone: c.Undone, Permit: c.Permit, Guard: c.Guard, Undo: c.Undo, FilesFreed: c.undoesFirst()}
+	return rollback.Options{
+		Files: c.Files, Own: c.Own, Scratch: c.Scratch, Undone: c.Undone, Permit: c.Permit, Guard: c.Guard, Undo: c.Undo, FilesFreed: c.undoesFirst(),
+		Abstract: c.Streams.AbstractNames(),
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
+	"github.com/lampause/lampause/internal/netnames"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream/datagram"
 	"github.com/lampause/lampause/internal/stream/message"
@@ -46,6 +47,8 @@ type Descriptions struct {
 	// Bound are the names of the unix sockets that the processes have now: their files
 	// may be replaced.
 	Bound map[message.Bound]bool
+	// Abstract translates the abstract names of unix sockets. It may be nil.
+	Abstract *netnames.Abstract
 	// BindInside binds our unix socket to a path on a mount that only the processes have. It may be nil.
 	BindInside func(fd int, name []byte) error
 	// MakeWay makes live UDP sockets that are not kept release their addresses. Nil: there are none.
@@ -69,7 +72,7 @@ func (x *Descriptions) restorer() *fdkind.Restorer {
 	return &fdkind.Restorer{
 		Held: &x.held, Sys: x.Sys, Want: x.Want, Root: x.Root, Files: x.Files, Bound: x.Bound, Store: x.storage(), File: x.file, Put: x.put, Undone: x.undone,
 		NowIs: x.NowIs, PID: x.PID, Note: x.Note, BindInside: x.BindInside, MakeWay: x.MakeWay, ResetLength: x.resetLength,
-		Datagrams: x.Datagrams,
+		Datagrams: x.Datagrams, Abstract: x.Abstract,
 	}
 }
 

@@ -4,12 +4,12 @@ import "github.com/lampause/lampause/job"
 
 // firstHosts returns job.Spec.FirstHosts for a new job. Pods that have neither the names nor the addresses of their
 // hosts do not stand for them.
-func firstHosts(s *State, spec *job.Spec, pods []job.PodPlacement) (all []job.NodeAddresses) {
+func firstHosts(nodes map[job.NodeID]Node, spec *job.Spec, pods []job.PodPlacement) (all []job.NodeAddresses) {
 	if !spec.InHostNetwork() && len(spec.Hostnames) == 0 {
 		return nil
 	}
 	for _, p := range pods {
-		recorded := s.Nodes[p.Node].Addresses
+		recorded := nodes[p.Node].Addresses
 		if recorded == nil {
 			return nil
 		}

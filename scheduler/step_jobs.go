@@ -29,7 +29,7 @@ func (t *txn) submit(c *Submit) *apierror.Error {
 		return r
 	}
 	spec.Promote = spec.Promote && !spec.InHostNetwork()
-	spec.FirstHosts = firstHosts(t.s, &spec, pods)
+	spec.FirstHosts = firstHosts(t.s.Nodes, &spec, pods)
 	if spec.Launcher != "" {
 		spec.Ranks, spec.Crowded = len(pods), t.s.crowded(pods)
 	}

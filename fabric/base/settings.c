@@ -83,14 +83,17 @@ static void load_path(void) {
   (void)snprintf(loaded.site_ports, sizeof loaded.site_ports, "%s", ports);
 }
 
+// first_address prefers the interface of the pod: another may have the same address on every host.
 static uint32_t first_address(void) {
   uint32_t ip = htonl(INADDR_LOOPBACK);
   struct ifaddrs *all = NULL;
   if (getifaddrs(&all) != 0) return ip;
   for (const struct ifaddrs *at = all; at; at = at->ifa_next) {
     if (at->ifa_addr && at->ifa_addr->sa_family == AF_INET && (at->ifa_flags & (IFF_UP | IFF_LOOPBACK)) == IFF_UP) {
-      ip = ((const struct sockaddr_in *)(void *)at->ifa_addr)->sin_addr.s_addr;
-      break;
+      const bool of_pod = strcmp(at->ifa_name, variable("LAMPAUSE_LINK")) == 0;
+      if (of_pod || ip == htonl(INADDR_LOOPBACK))
+        ip = ((const struct sockaddr_in *)(void *)at->ifa_addr)->sin_addr.s_addr;
+      if (of_pod) break;
     }
   }
   freeifaddrs(all);

@@ -1,6 +1,7 @@
 package intercept
 
 import (
+	"encoding/binary"
 	"errors"
 	"io/fs"
 	"os"
@@ -88,7 +89,22 @@ func (t *ptraceBackend) Handle(c *Call) bool {
 	if c.NR != unix.SYS_SECCOMP && c.NR != unix.SYS_PRCTL {
 		return false
 	}
-	t.Filters(c.Thread.ID)
+	t.Filters(c.Thread.ID, readFilter(c))
 	c.Continue()
 	return true
+}
+
+// readFilter returns the filter that a call installs, or nil.
+func readFilter(c *Call) []unix.SockFilter {
+	var header [2]uint64 // struct sock_fprog
+	if c.ReadWords(2, header[:]) != nil {
+		return nil
+	}
+	program := make([]unix.SockFilter, uint16(header[0])) //nolint:gosec // the rest is padding
+	raw := make([]byte, len(program)*unix.SizeofSockFilter)
+	if c.Read(header[1], raw) != nil {
+		return nil
+	}
+	_, _ = binary.Decode(raw, binary.NativeEndian, program) // the sizes agree
+	return program
 }

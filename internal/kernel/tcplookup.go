@@ -14,6 +14,7 @@ import (
 type TCPFound struct {
 	State   uint8  // TCP_ESTABLISHED, ... of linux/tcp_states.h
 	Ino     uint32 // inode of the socket; 0 when no process has it: not accepted, or closed
+	UID     uint32 // of its owner
 	Unacked uint32 // bytes in the send queue
 	Unread  uint32 // bytes received and not read; the end of the stream counts as one
 	Cookie  uint64 // SO_COOKIE, which a closed connection keeps
@@ -43,6 +44,7 @@ func (f *TCPFound) parse(body []byte) error {
 	f.Unread = binary.NativeEndian.Uint32(body[4+diagIDLen+4:])
 	f.Unacked = binary.NativeEndian.Uint32(body[4+diagIDLen+8:])
 	f.Ino = binary.NativeEndian.Uint32(body[inodeAt:])
+	f.UID = binary.NativeEndian.Uint32(body[inodeAt-4:])
 	return nil
 }
 

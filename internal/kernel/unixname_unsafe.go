@@ -36,10 +36,19 @@ func (s *Sys) UnixConnect(fd int, name []byte) error {
 //
 // Expected errors: *Error with ENOTCONN.
 func (s *Sys) UnixPeerName(fd int) (name []byte, err error) {
-	err = s.do("getpeername", 0, func() error {
+	return s.unixName("getpeername", unix.SYS_GETPEERNAME, fd)
+}
+
+// UnixName returns the name of a socket, nil if it has none.
+func (s *Sys) UnixName(fd int) (name []byte, err error) {
+	return s.unixName("getsockname", unix.SYS_GETSOCKNAME, fd)
+}
+
+func (s *Sys) unixName(op string, nr uintptr, fd int) (name []byte, err error) {
+	err = s.do(op, 0, func() error {
 		var sa [unix.SizeofSockaddrAny]byte
 		size := uint32(len(sa))
-		_, _, errno := unix.Syscall(unix.SYS_GETPEERNAME, uintptr(fd), uintptr(unsafe.Pointer(&sa)), uintptr(unsafe.Pointer(&size)))
+		_, _, errno := unix.Syscall(nr, uintptr(fd), uintptr(unsafe.Pointer(&sa)), uintptr(unsafe.Pointer(&size)))
 		if errno != 0 {
 			return errno
 		}

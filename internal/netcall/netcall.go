@@ -42,12 +42,18 @@ const (
 	Sent      Op = "sent"      // it has done so
 	Sender    Op = "sender"    // Reply.Addr is the peer whose alias is Addr
 	Interface Op = "interface" // Reply.Link and Host; it has no socket
+
+	// These are the methods of netnames.Abstract, for Name. Only the first has a socket.
+	BindAbstract Op = "bindabstract"
+	ActualName   Op = "actualname"
+	VirtualName  Op = "virtualname"
 )
 
 // Request is a call.
 type Request struct {
 	Op      Op
 	Addr    netip.AddrPort
+	Name    []byte
 	Backlog int
 	Sure    bool // the caller waits for the result, whatever happens
 	MPI     bool // Connect and Accept, with Pod.Guards: the caller LoadsMPI
@@ -61,6 +67,7 @@ type Reply struct {
 	Plain  bool // Connect, Accept: the real addresses are the virtual ones
 	Errno  unix.Errno
 	Addr   netip.AddrPort
+	Name   []byte
 	Family int        // of Addr, if it is not the socket's
 	Link   string     // the interface that has Host
 	Host   netip.Addr // the address that the pod's own stands for

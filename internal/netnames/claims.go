@@ -1,11 +1,13 @@
 package netnames
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
 	"os"
 	"slices"
 	"strconv"
 
-	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
@@ -36,7 +38,8 @@ func TCPPort(number uint16) string { return "tcp " + strconv.Itoa(int(number)) }
 const firstClaim = 1 << 61
 
 func (c *Claims) lock(command int, kind int16, name string) (unix.Flock_t, error) {
-	l := unix.Flock_t{Type: kind, Start: firstClaim + int64(xxh3.HashStringSeed(name, c.network)%firstClaim), Len: 1} //nolint:gosec // 61 bits
+	sum := sha256.Sum256(fmt.Append(nil, c.network, " ", name))
+	l := unix.Flock_t{Type: kind, Start: firstClaim + int64(binary.BigEndian.Uint64(sum[:])%firstClaim), Len: 1} //nolint:gosec // 61 bits
 	err := unix.FcntlFlock(c.file.Fd(), command, &l)
 	return l, err
 }

@@ -3,7 +3,6 @@
 package netnames
 
 import (
-	"net"
 	"net/netip"
 	"slices"
 
@@ -79,21 +78,4 @@ func (t *Table) Source(to netip.Addr) netip.Addr {
 		}
 	}
 	return from
-}
-
-// Interfaces returns job.NodeAddresses.Interfaces of this host.
-func Interfaces() (all []job.Interface) {
-	links, _ := net.Interfaces() // then pods have only their primary addresses
-	for _, l := range links {
-		if l.Flags&(net.FlagUp|net.FlagLoopback) != net.FlagUp {
-			continue
-		}
-		addresses, _ := l.Addrs() // the link has gone
-		for _, a := range addresses {
-			if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().IsGlobalUnicast() {
-				all = append(all, job.Interface{Name: l.Name, Prefix: p})
-			}
-		}
-	}
-	return all
 }

@@ -48,6 +48,33 @@ func (v vars) renameInterfaces(t Target) {
 	}
 }
 
+// Relink returns env with the interface of the present host as the one for Overrule, or nil if env has that. An
+// environment may come from another host, by a launcher or by a move. link is called only for one of a pod.
+func Relink(env []string, link func() string) []string {
+	i := slices.IndexFunc(env, func(entry string) bool { return strings.HasPrefix(entry, linkVariable+"=") })
+	if i < 0 || env[i] == linkVariable+"=lo" {
+		return nil
+	}
+	if name := link(); name != "" && env[i] != linkVariable+"="+name {
+		return slices.Replace(slices.Clone(env), i, i+1, linkVariable+"="+name)
+	}
+	return nil
+}
+
+// isDaemon reports whether a program is what Open MPI's launcher starts on other hosts, with its own settings as options.
+func isDaemon(exe string) bool { return matches(filepath.Base(exe), "orted", "prted") }
+
+// renameDaemonInterfaces is renameInterfaces for these options.
+func renameDaemonInterfaces(argv []string, t Target) []string {
+	out := slices.Clone(argv)
+	for i := 2; t.Pod && i < len(out); i++ {
+		if value, _ := PodInterfaces(out[i-1]); value == PodLink && strings.HasSuffix(out[i-2], "mca") {
+			out[i] = t.link()
+		}
+	}
+	return out
+}
+
 // selectHydraInterface replaces the interface by which hydra's proxies reach their launcher, if one is named.
 func (v vars) selectHydraInterface(t Target) {
 	for _, key := range []string{"HYDRA_IFACE", "I_MPI_HYDRA_IFACE"} {

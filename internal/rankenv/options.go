@@ -11,14 +11,19 @@ import (
 // as variables do. The programs and their arguments stay. The result is nil if nothing has to change, or if exe is
 // no launcher.
 func OverruleOptions(env []string, exe string, argv []string) []string {
-	if !mpilib.IsLauncher(exe) || len(argv) == 0 {
+	if !mpilib.IsLauncher(exe) && !isDaemon(exe) || len(argv) == 0 {
 		return nil
 	}
 	v := parse(env)
 	if v[linkVariable] == "" {
 		return nil
 	}
-	out := slices.Concat(argv[:1], mpilib.ReplaceOptions(argv[1:], v.overruleOption))
+	var out []string
+	if isDaemon(exe) {
+		out = renameDaemonInterfaces(argv, v.target())
+	} else {
+		out = slices.Concat(argv[:1], mpilib.ReplaceOptions(argv[1:], v.overruleOption))
+	}
 	if slices.Equal(out, argv) {
 		return nil
 	}

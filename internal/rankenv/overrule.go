@@ -66,8 +66,8 @@ func launcherIn(exe string, argv []string) string {
 	return ""
 }
 
-// Launches reports whether a command line has a launcher. Without one, what is overruled depends only on the environment.
-func Launches(exe string, argv []string) bool { return launcherIn(exe, argv) != "" }
+// Launches reports whether a command line has a launcher, or is of its daemon. Without one, what is overruled depends only on the environment.
+func Launches(exe string, argv []string) bool { return launcherIn(exe, argv) != "" || isDaemon(exe) }
 
 func (v vars) recordChanges(given vars) {
 	changes, _ := url.ParseQuery(given[overruledVariable]) // what can be read still counts

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -28,6 +29,7 @@ type Calls struct {
 	waiting map[uint64]*stoppedCall // by id
 
 	// These belong to the tracer's thread.
+	own      map[int]ownFilters // by thread
 	byThread map[int]*stoppedCall
 	last     uint64
 }
@@ -81,11 +83,13 @@ func (c *Calls) Attach(pid int) error {
 
 // Filters records that the process of thread tid is about to install a seccomp filter. No borrower could count or
 // suspend that, so the process and its later children are not lent any more.
-func (c *Calls) Filters(tid int) {
+func (c *Calls) Filters(tid int, program []unix.SockFilter) {
+	vm := compileFilter(program)
 	c.t.await(func(done func()) {
 		tids, _ := procfs.Tasks(tid) //nolint:errcheck // it has ended
 		for _, tid := range tids {
 			c.t.threads.Filtered[tid] = true
+			c.own[tid] = append(slices.Clip(c.own[tid]), vm)
 		}
 		done()
 	})
@@ -100,7 +104,7 @@ func (c *Calls) takes(tid int, ws unix.WaitStatus) bool {
 	}
 	if filtered[tid] && (event == unix.PTRACE_EVENT_FORK || event == unix.PTRACE_EVENT_VFORK || event == unix.PTRACE_EVENT_CLONE) {
 		if child, err := c.t.sys.EventMsg(tid); err == nil && unix.Kill(int(child), 0) == nil { //nolint:gosec // a pid
-			filtered[int(child)] = true //nolint:gosec // likewise
+			filtered[int(child)], c.own[int(child)] = true, slices.Concat(c.own[tid], c.own[int(child)]) //nolint:gosec // likewise
 		}
 	}
 	if event != kernel.EventSeccomp {
@@ -225,7 +229,7 @@ func (c *Calls) release(id uint64, change func(*kernel.Regs)) {
 // That call is not announced. A checkpoint that is about to begin ends it if it blocks.
 //
 // Expected errors: the errno of the call, with EINTR in that case; kernel.ErrGone; errors.ErrUnsupported if the caller has
-// a filter of its own.
+// a filter of its own that forbids the call.
 func (c *Calls) Make(id, nr uint64, args ...uint64) (int, error) {
 	done := make(chan error, 1)
 	other := &otherCall{done: done}
@@ -251,16 +255,16 @@ func (c *Calls) beginOther(s *stoppedCall, other *otherCall, nr uint64, args []u
 	if s == nil {
 		return kernel.ErrGone
 	}
-	if c.t.threads.Filtered[s.tid] {
-		return errors.ErrUnsupported
-	}
-	if other.mask, err = sys.GetSigMask(s.tid); err != nil || other.idle == 0 && sys.SetSigMask(s.tid, ^uint64(0)) != nil {
-		return kernel.ErrGone
-	}
 	regs := s.regs
 	arch.SetCall(&regs, nr)
 	for i, arg := range args {
 		arch.SetArg(&regs, i, arg)
+	}
+	if !c.own[s.tid].allow(&regs) {
+		return errors.ErrUnsupported
+	}
+	if other.mask, err = sys.GetSigMask(s.tid); err != nil || other.idle == 0 && sys.SetSigMask(s.tid, ^uint64(0)) != nil {
+		return kernel.ErrGone
 	}
 	s.other = other
 	_ = errors.Join(sys.SetRegs(s.tid, &regs), sys.ContToCall(s.tid))

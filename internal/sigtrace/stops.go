@@ -138,7 +138,9 @@ func (t *Tracer) forget(tid int) {
 // ended handles the end of a thread.
 func (t *Tracer) ended(tid int) {
 	t.forget(tid)
-	delete(t.threads.Filtered, tid)
+	if delete(t.threads.Filtered, tid); t.calls != nil {
+		delete(t.calls.own, tid)
+	}
 	for _, p := range t.moving {
 		if p.awaited[tid] || p.pid == tid {
 			t.reported(p, tid)

@@ -66,7 +66,7 @@ func start(announced func(nr uint64, args [6]uint64) bool, editor Editor, calls 
 		moving: map[int]*process{}, delivered: map[int]delivery{}, throttled: map[int]*throttled{}, holds: map[int]*Hold{},
 	}
 	if calls != nil {
-		calls.t, t.threads.Filtered = t, map[int]bool{}
+		calls.t, calls.own, t.threads.Filtered = t, map[int]ownFilters{}, map[int]bool{}
 	}
 	err = thread.Do(func() (err error) {
 		t.tid = unix.Gettid()

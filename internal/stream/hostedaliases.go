@@ -13,6 +13,17 @@ import (
 // UseNames sets the addresses of the job, before any socket is entered.
 func (t *portTable) UseNames(names netnames.Table) { t.names = names }
 
+// AbstractNames returns those of the pod's unix sockets.
+func (t *portTable) AbstractNames() *netnames.Abstract { return t.abstract }
+
+// AbstractNames returns nil unless the pod is in the network of its host. s may be nil.
+func (s *Streams) AbstractNames() *netnames.Abstract {
+	if s == nil || s.promoted.onHost() == nil {
+		return nil
+	}
+	return s.promoted.hosted.abstract
+}
+
 // source returns the virtual address of a client that has the real address local, and connects to a virtual one.
 func (h *Hosted) source(cookie uint64, local, to netip.AddrPort) netip.AddrPort {
 	from := h.virtual(cookie, local)

@@ -14,17 +14,18 @@ import (
 
 // portTable is the part of Hosted that knows the bound TCP sockets.
 type portTable struct {
-	names   netnames.Table
-	claims  *netnames.Claims
-	claimed map[uint16]bool    // real ports
-	ports   map[uint64]*port   // by cookie
-	byPort  map[uint16][]*port // by the virtual port
-	served  map[uint16]bool    // virtual ports at which the pod has ever listened
+	names    netnames.Table
+	claims   *netnames.Claims
+	abstract *netnames.Abstract
+	claimed  map[uint16]bool    // real ports
+	ports    map[uint64]*port   // by cookie
+	byPort   map[uint16][]*port // by the virtual port
+	served   map[uint16]bool    // virtual ports at which the pod has ever listened
 }
 
 func newPortTable(self netip.Addr) portTable {
 	return portTable{
-		names: netnames.Table{Self: self}, claims: netnames.NewClaims(), claimed: map[uint16]bool{},
+		names: netnames.Table{Self: self}, claims: netnames.NewClaims(), abstract: netnames.NewAbstract(), claimed: map[uint16]bool{},
 		ports: map[uint64]*port{}, byPort: map[uint16][]*port{}, served: map[uint16]bool{},
 	}
 }
@@ -181,6 +182,12 @@ func (h *Hosted) findRival(at netip.AddrPort) (rival *port, apart bool) {
 func (h *Hosted) hasForeignListener(at netip.AddrPort) bool {
 	ours, taken := h.listenerAt(at)
 	return taken && ours == nil
+}
+
+// IsOwners reports whether the listener at a real address belongs to the owner of the job.
+func (h *Hosted) IsOwners(at netip.AddrPort) bool {
+	found, err := h.lookUp(flow{at, netip.AddrPortFrom(at.Addr(), 0)})
+	return err == nil && int(found.UID) == unix.Geteuid()
 }
 
 // claimPort returns false if another pod has a real port.

@@ -35,6 +35,7 @@ func (w *Witness) intercept(files intercept.Handler, installed func()) error {
 	overrule := new(exec.Handler)
 	handlers := []intercept.Handler{&w.status, overrule}
 	if w.network.onHost {
+		overrule.Link = w.network.handler.Link
 		w.network.handler.Histories = addresses.NewHistories()
 		handlers = append(handlers, w.network.handler.Histories, w.network.handler)
 	} else if w.network.handler != nil {
@@ -63,7 +64,7 @@ func (w *Witness) intercept(files intercept.Handler, installed func()) error {
 // Interception is the pid1.Interception of the witness. Where /proc does not count seccomp filters, it intercepts calls
 // even without a journal: else a checkpoint would miss the program's own.
 func (w *Witness) Interception() (first []unix.SockFilter, attach func(pid int) error) {
-	if !w.layer.Tried() && (w.network.onHost || !kernel.SeccompCount.Available()) {
+	if !w.layer.Tried() && (w.network.onHost || w.Redirect != nil || !kernel.SeccompCount.Available()) {
 		_ = w.intercept(nil, func() {}) // where that is forbidden, so are the program's filters
 	}
 	if w.network.onHost && !w.layer.Active() { // other users could reach its ports

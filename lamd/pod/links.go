@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/internal/netnames"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/remote"
 	"github.com/lampause/lampause/internal/stream"
@@ -54,7 +55,7 @@ func makeLink(s *supervisor, self job.PodAddress, out *os.File) (err error) {
 	}
 	s.onHost = hostnet.New(hostnet.Config{
 		Self: self, Book: spec.Book, Carry: carry, Servers: servers, Private: remote.Port, First: spec.Incarnation == 1 || spec.StartsAgain,
-		Hosts: spec.Spec.FirstHosts, Guards: guards(&spec.Spec), Warn: func(text string) { s.events.Warn(text) }, Log: s.log,
+		Hosts: spec.Spec.FirstHosts, Named: len(spec.Spec.Hostnames) > 0, Guards: guards(&spec.Spec), Warn: func(text string) { s.events.Warn(text) }, Log: s.log,
 	})
 	s.link, s.suffix = s.onHost, s.onHost.ForInit().Suffix
 	s.sockets, err = sockets.NewServer(s.onHost)
@@ -64,6 +65,14 @@ func makeLink(s *supervisor, self job.PodAddress, out *os.File) (err error) {
 // guards reports whether a job in the hosts' network can recover from the death of one process, which guards then hide.
 func guards(spec *job.Spec) bool {
 	return spec.InHostNetwork() && spec.Script == nil && spec.OnFailure != job.OnFailureAbort
+}
+
+// redirectsOf returns launch.Config.Redirects.
+func redirectsOf(spec *podapi.PodSpec, self job.PodAddress) *netnames.Redirects {
+	if spec.Spec.InHostNetwork() {
+		return nil
+	}
+	return netnames.NewRedirects(self, spec.Book, spec.Spec.FirstHosts)
 }
 
 // sharedNetwork returns launch.Config.Shared.

@@ -137,7 +137,8 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 	}
 	scope := files.ScratchScope(&spec.Spec)
 	s.procs = launch.New(launch.Config{
-		Spec: &s.spec.Spec, Local: spec.Placement.Ranks, Node: spec.Node, Owner: owner, Hostname: spec.Book[i].Hostname, TmpDir: spec.TmpDir,
+		Redirects: redirectsOf(&spec, spec.Book[i]),
+		Spec:      &s.spec.Spec, Local: spec.Placement.Ranks, Node: spec.Node, Owner: owner, Hostname: spec.Book[i].Hostname, TmpDir: spec.TmpDir,
 		LogPath: filepath.Join(dir, logFile), Hosts: hostsOf(&spec), Given: s.givenTo, Files: s.filesOf(&spec, &scope), Hears: consent.Name, Log: s.log,
 		Alarm: func() (*os.File, error) { return s.lease.Alarm() }, Overdue: s.overdue, Warn: func(text string) { s.events.Warn(text) }, Shared: sharedNetwork(s),
 		Calls: s.sockets.File,

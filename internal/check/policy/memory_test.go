@@ -51,6 +51,7 @@ func memoryWriters() map[string]string {
 		"ids.getACL":               "the result of getxattr",
 		"addresses.writeAddress":   "the address of a socket",
 		"addresses.tellAddress":    "the address of an interface",
+		"addresses.tellFlags":      "its flags",
 		"addresses.listAddresses":  "the result of SIOCGIFCONF",
 		"addresses.receiveRouting": "a reply of netlink",
 		"sigtrace.growStack":       "the initial stack after execve, with overruled MPI settings",

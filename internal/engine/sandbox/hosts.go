@@ -38,7 +38,9 @@ func nameHosts(c *Host, node string) error {
 	}
 	var names []string
 	for _, h := range c.Hosts {
-		names = append(names, h.Name)
+		if names = append(names, h.Name); h.Name == c.Name {
+			pods = append(pods, qualifiedNames(string(site), node, h)...)
+		}
 	}
 	return mountHosts(append(pods, siteHosts(string(site), node, names...)...))
 }
@@ -51,6 +53,19 @@ func siteHosts(file, node string, pods ...string) string {
 		loopback := strings.HasPrefix(address, "127.") || address == "::1"
 		return among(pods, name) || loopback && (name == "localhost" || strings.HasPrefix(name+".", node+"."))
 	})
+}
+
+// qualifiedNames returns entries for a pod's name in the domains that a node's hosts(5) has only for its loopback, as in
+// Debian's "127.0.1.1 node.site node". siteHosts drops those.
+func qualifiedNames(file, node string, pod remote.Host) (entries string) {
+	node, _, _ = strings.Cut(node, ".")
+	short, _, _ := strings.Cut(pod.Name, ".")
+	for name := range strings.FieldsSeq(hostsWithout(file, func(address, _ string) bool { return !strings.HasPrefix(address, "127.") })) {
+		if domain, ok := strings.CutPrefix(name, node+"."); ok && short+"."+domain != pod.Name {
+			entries += pod.IP.String() + " " + short + "." + domain + "\n"
+		}
+	}
+	return entries
 }
 
 func among(names []string, name string) bool {

@@ -1,6 +1,11 @@
 package sandbox
 
-import "testing"
+import (
+	"net/netip"
+	"testing"
+
+	"github.com/lampause/lampause/internal/remote"
+)
 
 func TestSiteHosts(t *testing.T) {
 	const file = `# made by the provisioning
@@ -20,6 +25,13 @@ func TestSiteHosts(t *testing.T) {
 
 func TestPodHasOneAddress(t *testing.T) {
 	if got := siteHosts("10.1.0.1 N1 licence\n10.1.0.2 n2\n10.1.0.3 n3\n", "n1", "n1", "n2"); got != "10.1.0.1 licence\n10.1.0.3 n3\n" {
+		t.Error(got)
+	}
+}
+
+func TestQualifiedNameOfLoopback(t *testing.T) {
+	pod := remote.Host{Name: "n1", IP: netip.MustParseAddr("10.1.0.1")}
+	if got := qualifiedNames("127.0.1.1 n3.site n3\n10.2.0.3 n3.ib\n", "n3", pod); got != "10.1.0.1 n1.site\n" {
 		t.Error(got)
 	}
 }

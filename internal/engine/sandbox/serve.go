@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/internal/netnames"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/remote"
 	"github.com/lampause/lampause/journal/witness"
@@ -46,6 +47,8 @@ type Host struct {
 	Program string
 	// Network is set if Config.Calls serves socket calls. It is the zero Pod unless the sandbox is in the network of its node.
 	Network *netcall.Pod
+	// Redirects may be set for any other sandbox.
+	Redirects *netnames.Redirects
 }
 
 // Serve is the body of init: pid 1 of the namespaces that Launch made. It returns when the caller is gone.
@@ -64,6 +67,9 @@ func Serve(ctx context.Context) error {
 		}
 		if s.Host != nil && s.Host.Network != nil {
 			witness.ShareNetwork(&files, *s.Host.Network, networkFD)
+		}
+		if s.Host != nil && s.Host.Redirects != nil {
+			files.Redirect = s.Host.Redirects.Replace
 		}
 		if !s.Lasting {
 			context.AfterFunc(ctx, end)

@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/netnames"
 	"github.com/lampause/lampause/internal/stream/datagram"
 	"github.com/lampause/lampause/internal/stream/message"
 	"github.com/lampause/lampause/job"
@@ -65,6 +66,7 @@ type Restorer struct {
 	NowIs      func(d *image.Description, at string) error
 	PID        func(d *image.Description) (int, error)
 	Note       func(job.Note)
+	Abstract   *netnames.Abstract
 	BindInside func(fd int, name []byte) error
 	MakeWay    func(udp *message.UDP) error
 	Datagrams  *datagram.Relay

@@ -50,6 +50,7 @@ func matchUnix(t *Inventory, o *Descriptor, s Socket) (bool, error) {
 		t.Refuse(o, "unix socket that the kernel does not describe")
 		return false, nil
 	}
+	info.Name = t.Streams.AbstractNames().Virtual(info.Name)
 	if o.unix = &info; info.Peered && !info.Named {
 		o.ID.kind = image.FDUnixPair
 	}
@@ -70,7 +71,7 @@ func captureUnix(t *Inventory, d *Description, o *Descriptor) error {
 		if err != nil {
 			return err
 		}
-		d.Unix = u
+		d.Unix, u.Remote = u, t.Streams.AbstractNames().Virtual(u.Remote)
 		if movedByContainer(t, o, u.Name, u) || u.Type == unix.SOCK_DGRAM && movedByContainer(t, o, u.Remote, u) {
 			why = "a unix socket in a container must have the same path on the node: bind its directory under its own name"
 		}
@@ -199,7 +200,9 @@ func captureQueue(t *Inventory, d *Description, o *Descriptor, fd int) error {
 		t.Held = append(t.Held, list...)
 	}
 	d.Unix.Queue, d.Unix.From = q.Messages, q.Names()
-	for _, from := range d.Unix.From {
+	for i, actual := range d.Unix.From {
+		from := t.Streams.AbstractNames().Virtual(actual)
+		d.Unix.From[i] = from
 		if len(from) > 0 && !hasName(t, from, unix.SOCK_DGRAM) {
 			t.RefuseForNow(o, "an unread message came from %q, which no captured process has", from)
 		}
@@ -359,7 +362,7 @@ func (pl *Plan) FreeNames(ctx context.Context) error {
 // makeUnix recreates the sockets that are gone, and empties the surviving ones.
 func makeUnix(x *Restorer) error {
 	x.unix = message.NewUnix(x.Sys, x.Store, x.Root, x.Want, x.Bound)
-	x.unix.BindInside = x.BindInside
+	x.unix.BindInside, x.unix.Abstract = x.BindInside, x.Abstract
 	for i := range x.Want {
 		if live := x.File(i + 1); live != nil && x.Want[i].Unix != nil {
 			x.unix.Keep(i+1, live)

@@ -30,7 +30,7 @@ func (x *Unix) bind(k *UnixSocket) error {
 	case len(w.Name) == 0:
 		return nil
 	case w.Name[0] == 0:
-		return x.taken(x.sys.UnixBind(k.File.FD(), w.Name))
+		return x.taken(x.Abstract.Bind(x.sys, k.File.FD(), w.Name))
 	case w.Aside:
 		return x.bindAside(k)
 	case w.Deleted:
@@ -115,7 +115,7 @@ func (x *Unix) dial(fd int, k *UnixSocket) error {
 // an ordinary user may not enter the root of a program.
 func (x *Unix) where(name []byte, dir string, fn func(path string) error) error {
 	if len(name) == 0 || name[0] == 0 {
-		return fn(string(name))
+		return fn(string(x.Abstract.Actual(name)))
 	}
 	path := string(name)
 	if !filepath.IsAbs(path) {

@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
+	"github.com/lampause/lampause/internal/netnames"
 )
 
 // DescribeUnix describes a unix socket, without its queue and its links to other
@@ -88,6 +89,8 @@ type UnixSocket struct {
 // Unix makes the unix sockets of an image. Sockets are indexed by description,
 // from 1.
 type Unix struct {
+	// Abstract translates the abstract names of unix sockets. It may be nil.
+	Abstract *netnames.Abstract
 	// BindInside, unless nil, binds our socket to an absolute path of the processes where chroot(2) is not permitted.
 	BindInside func(fd int, name []byte) error
 

@@ -12,10 +12,11 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/internal/netnames"
 )
 
 // MPI libraries publish the addresses of their interfaces. In a pod without a network namespace they must find the pod's
-// own, wherever it runs, and no other than that and the loopback's. They ask by ioctl(2), or through rtnetlink(7). A
+// own, wherever it runs, and no other than those and the loopback's. They ask by ioctl(2), or through rtnetlink(7). A
 // filter cannot tell what kind a socket is, so routing sockets get numbers of their own.
 const (
 	firstRouting = intercept.FirstWatched - 4
@@ -30,49 +31,65 @@ func (c *socketCall) decodeInterfaces() func() {
 	case c.NR == unix.SYS_SOCKET && !c.Thread.Crowded():
 		return c.openRouting
 	case c.NR == unix.SYS_IOCTL && c.Int(1) == unix.SIOCGIFADDR && c.identify() != "":
-		return c.withPlace(c.tellAddress)
+		return c.withPlace((*place).tellAddress)
 	case c.NR == unix.SYS_IOCTL && c.Int(1) == unix.SIOCGIFCONF && c.identify() != "":
-		return c.withPlace(c.listAddresses)
+		return c.withPlace((*place).listAddresses)
+	case c.NR == unix.SYS_IOCTL && c.Int(1) == unix.SIOCGIFFLAGS && c.identify() != "":
+		return c.withPlace((*place).tellFlags)
 	case (c.NR == unix.SYS_RECVMSG || c.NR == unix.SYS_RECVFROM) && c.identify() == "NETLINK":
-		return c.withPlace(c.receiveRouting)
+		return c.withPlace((*place).receiveRouting)
 	}
 	return nil
 }
 
-// withPlace returns a function that calls answer with the supervisor's reply to netcall.Interface.
-func (c *socketCall) withPlace(answer func(*netcall.Reply)) func() {
+// withPlace returns a function that commits the call, and answers it.
+func (c *socketCall) withPlace(answer func(*place, *socketCall)) func() {
 	return func() {
-		if c.network.place.Load() == nil {
-			reply, _, ok := c.ask(netcall.Request{Op: netcall.Interface})
-			if !ok {
-				return
-			}
-			c.network.place.Store(&reply)
-		}
-		if c.commit() {
-			answer(c.network.place.Load())
+		if place := c.network.findPlace(); c.commit() {
+			answer(place, c)
 		}
 	}
 }
 
-// interfaceEntries returns a struct ifreq for each address of the pod. Source: netdevice(7).
-func (c *socketCall) interfaceEntries(place *netcall.Reply) [][]byte {
-	entry := func(name string, a netip.Addr) []byte {
+// interfaceEntries returns a struct ifreq with one address for each interface of the pod. Source: netdevice(7).
+func (p *place) interfaceEntries(c *socketCall) (entries [][]byte) {
+	for _, s := range slices.CompactFunc(slices.Clone(p.shown), func(a, b netnames.Shown) bool { return a.Link == b.Link }) {
+		if s.Link == p.link {
+			s.Virtual = c.network.Self
+		}
 		raw := make([]byte, 40)
-		copy(raw, name)
-		copy(raw[unix.IFNAMSIZ:], formatAddress(unix.AF_INET, netip.AddrPortFrom(a, 0)))
-		return raw
+		copy(raw, s.Link)
+		copy(raw[unix.IFNAMSIZ:], formatAddress(unix.AF_INET, netip.AddrPortFrom(s.Virtual, 0)))
+		entries = append(entries, raw)
 	}
-	return [][]byte{entry("lo", netip.AddrFrom4([4]byte{127, 0, 0, 1})), entry(place.Link, c.network.Self)}
+	return entries
 }
 
-func (c *socketCall) tellAddress(place *netcall.Reply) {
+// tellFlags marks the pod's further interfaces as members of a bond, since the primary one carries their traffic. Open MPI
+// and PMIx skip those; they would connect over each, and fail over one whose address every host has.
+func (p *place) tellFlags(c *socketCall) {
+	raw := make([]byte, unix.IFNAMSIZ)
+	_ = c.Read(c.Args[2], raw) // else no interface has the name
+	name := unix.ByteSliceToString(raw)
+	further := name != p.link && slices.ContainsFunc(p.shown[1:], func(s netnames.Shown) bool { return s.Link == name })
+	request, err := unix.NewIfreq(name)
+	if !further || err != nil || c.fetchSocket() != nil {
+		c.Continue()
+		return
+	}
+	if err = unix.IoctlIfreq(c.socket, unix.SIOCGIFFLAGS, request); err == nil {
+		err = c.Write(c.Args[2]+unix.IFNAMSIZ, binary.NativeEndian.AppendUint16(nil, request.Uint16()|unix.IFF_SLAVE))
+	}
+	c.finish(0, err)
+}
+
+func (p *place) tellAddress(c *socketCall) {
 	name := make([]byte, unix.IFNAMSIZ)
 	if c.Read(c.Args[2], name) != nil {
 		c.Continue() // it fails
 		return
 	}
-	for _, entry := range c.interfaceEntries(place) {
+	for _, entry := range p.interfaceEntries(c) {
 		if unix.ByteSliceToString(entry) == unix.ByteSliceToString(name) {
 			c.finish(0, c.Write(c.Args[2], entry[:unix.IFNAMSIZ+unix.SizeofSockaddrInet4]))
 			return
@@ -81,16 +98,16 @@ func (c *socketCall) tellAddress(place *netcall.Reply) {
 	c.finish(0, unix.EADDRNOTAVAIL)
 }
 
-func (c *socketCall) listAddresses(place *netcall.Reply) {
+func (p *place) listAddresses(c *socketCall) {
 	var conf [2]uint64 // struct ifconf: a size, a buffer
-	entries := c.interfaceEntries(place)
+	entries := p.interfaceEntries(c)
 	err := c.Read(c.Args[2], kernel.Bytes(conf[:]))
 	if err == nil && conf[1] != 0 {
 		entries = entries[:min(len(entries), int(uint32(conf[0]))/len(entries[0]))] //nolint:gosec // an int
 		err = c.Write(conf[1], slices.Concat(entries...))
 	}
 	if err == nil {
-		err = c.Write(c.Args[2], halfWords(uint32(len(slices.Concat(entries...))))) //nolint:gosec // two entries
+		err = c.Write(c.Args[2], halfWords(uint32(len(slices.Concat(entries...))))) //nolint:gosec // a few entries
 	}
 	c.finish(0, err)
 }
@@ -136,7 +153,7 @@ func (c *socketCall) routingBuffer() (routingBuffer, bool) {
 	return routingBuffer{vector[0], vector[1], header[0], c.Args[1] + 8, c.Int(2)}, ok
 }
 
-func (c *socketCall) receiveRouting(place *netcall.Reply) {
+func (p *place) receiveRouting(c *socketCall) {
 	const longest, controlSize = 1 << 16, 40 // bytes; the offset in struct msghdr, before the flags
 	b, ok := c.routingBuffer()
 	if !ok || c.fetchSocket() != nil {
@@ -152,7 +169,7 @@ func (c *socketCall) receiveRouting(place *netcall.Reply) {
 	}
 	if data = data[:min(max(n, 0), len(data))]; err == nil {
 		if protocol, _ := c.sys.SockInt(c.socket, unix.SOL_SOCKET, unix.SO_PROTOCOL); protocol == unix.NETLINK_ROUTE { // it is open
-			showOwnAddress(data, place.Host, c.network.Self)
+			p.showAddresses(data)
 		}
 		err = c.Write(b.data, data)
 	}
@@ -172,9 +189,9 @@ func halfWords(all ...uint32) (raw []byte) {
 	return raw
 }
 
-// showOwnAddress changes routing messages in place: self replaces the address host, and the messages about other
-// addresses than that and the loopback's become void.
-func showOwnAddress(messages []byte, host, self netip.Addr) {
+// showAddresses changes routing messages in place: the pod's addresses replace those of the host, and the messages about
+// addresses that the pod does not see become void.
+func (p *place) showAddresses(messages []byte) {
 	for len(messages) >= unix.SizeofNlMsghdr {
 		size := int(binary.NativeEndian.Uint32(messages))
 		if size < unix.SizeofNlMsghdr || size > len(messages) {
@@ -182,24 +199,25 @@ func showOwnAddress(messages []byte, host, self netip.Addr) {
 		}
 		switch body := messages[unix.SizeofNlMsghdr:size]; binary.NativeEndian.Uint16(messages[4:]) {
 		case unix.RTM_NEWADDR:
-			if !replaceAddress(body, unix.SizeofIfAddrmsg, host, self, unix.IFA_ADDRESS, unix.IFA_LOCAL) {
+			if !p.replaceAddress(body, unix.SizeofIfAddrmsg, unix.IFA_ADDRESS, unix.IFA_LOCAL) {
 				binary.NativeEndian.PutUint16(messages[4:], unix.NLMSG_NOOP)
 				clear(body) // musl takes it for an address all the same, but of no interface
 			}
 		case unix.RTM_NEWROUTE:
-			replaceAddress(body, unix.SizeofRtMsg, host, self, unix.RTA_PREFSRC)
+			p.replaceAddress(body, unix.SizeofRtMsg, unix.RTA_PREFSRC)
 		}
 		messages = messages[min((size+3)&^3, len(messages)):]
 	}
 }
 
-// replaceAddress changes some kinds of attributes that follow a header. It reports whether one of them had the address
-// host, or one of the loopback.
-func replaceAddress(body []byte, header int, host, self netip.Addr, kinds ...uint16) (found bool) {
+// replaceAddress changes some kinds of attributes that follow a header. It reports whether one of them had an address
+// that the pod sees.
+func (p *place) replaceAddress(body []byte, header int, kinds ...uint16) (found bool) {
 	_ = kernel.EachAttribute(body[min(header, len(body)):], func(kind uint16, value []byte) { // the kernel has written them
 		if a, ok := netip.AddrFromSlice(value); ok && slices.Contains(kinds, kind) {
-			if found = found || a == host || a.IsLoopback(); a == host {
-				copy(value, self.AsSlice())
+			i := slices.IndexFunc(p.shown, func(s netnames.Shown) bool { return s.Actual == a })
+			if found = found || i >= 0 || a.IsLoopback(); i >= 0 {
+				copy(value, p.shown[i].Virtual.AsSlice())
 			}
 		}
 	})

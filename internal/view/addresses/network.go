@@ -25,11 +25,11 @@ type Network struct {
 	Histories *Histories // nil with Accepts
 
 	supervisor *netcall.Client
-	place      atomic.Pointer[netcall.Reply] // to netcall.Interface
-	waited     sync.Map                      // ids of the threads whose accept(2) has had to wait
-	inMPI      sync.Map                      // thread id -> what hasMPI has found
-	accepting  atomic.Int32                  // calls with the supervisor, which may have taken a connection out of its queue for them
-	plain      sync.Map                      // devices and inodes; see notePlain
+	place      atomic.Pointer[place] // see findPlace
+	waited     sync.Map              // ids of the threads whose accept(2) has had to wait
+	inMPI      sync.Map              // thread id -> what hasMPI has found
+	accepting  atomic.Int32          // calls with the supervisor, which may have taken a connection out of its queue for them
+	plain      sync.Map              // devices and inodes; see notePlain
 	plainCount atomic.Uint32
 	aliases    aliasCache
 }
@@ -48,13 +48,13 @@ func (*Network) Rules() []intercept.Rule {
 		on(unix.SYS_RECVFROM, isNot(4, 0)),
 		on(unix.SYS_RECVFROM, from, to, is(3, unix.MSG_DONTWAIT), is(2, 8192)), // of musl
 		on(unix.SYS_RECVMSG, from, to),
-		on(unix.SYS_SENDTO, isNot(5, 0), isNot(5, unix.SizeofSockaddrNetlink)))
+		on(unix.SYS_SENDTO, isNot(5, 0)))
 	return append(append(messages, udpRules()...),
 		on(unix.SYS_BIND), on(unix.SYS_LISTEN), on(unix.SYS_CONNECT), on(unix.SYS_ACCEPT), on(unix.SYS_ACCEPT4),
 		on(unix.SYS_GETSOCKNAME), on(unix.SYS_GETPEERNAME),
 		on(unix.SYS_SOCKET, is(0, unix.AF_NETLINK), is(2, unix.NETLINK_ROUTE)),
 		on(unix.SYS_SOCKET, is(2, unix.IPPROTO_MPTCP)),
-		on(unix.SYS_IOCTL, is(1, unix.SIOCGIFADDR)),
+		on(unix.SYS_IOCTL, is(1, unix.SIOCGIFADDR)), on(unix.SYS_IOCTL, is(1, unix.SIOCGIFFLAGS)),
 		on(unix.SYS_IOCTL, is(1, unix.SIOCGIFCONF)))
 }
 
@@ -95,8 +95,11 @@ func (c *socketCall) decode() func() {
 		if c.network.isPlain(c.Call) {
 			return nil
 		}
-		if protocol := c.identify(); protocol == "TCP" || protocol == "UDP" {
+		switch c.identify() {
+		case "TCP", "UDP":
 			return c.tellName
+		case "UNIX", "UNIX-STREAM":
+			return c.tellUnixName
 		}
 	default:
 		return c.decodeInterfaces()
@@ -121,17 +124,14 @@ func (c *socketCall) identify() string {
 	return protocol
 }
 
-// ownPrefix begins the names of lampause's abstract sockets, which are the same in every pod.
-const ownPrefix = "\x00lampause"
-
 func (c *socketCall) decodeAddressed(pointer uint64, size int) func() {
 	raw := make([]byte, min(max(size, 0), unix.SizeofSockaddrUnix))
 	if len(raw) < 2 || c.Read(pointer, raw) != nil {
 		return nil
 	}
 	family, at := parseAddress(raw)
-	if family == unix.AF_UNIX && strings.HasPrefix(string(raw[2:]), ownPrefix) && c.NR != unix.SYS_SENDMSG {
-		return func() { c.withOwnName("@" + string(raw[3:]) + c.network.Suffix) }
+	if family == unix.AF_UNIX && size == len(raw) {
+		return unixName(raw[2:]).decode(c)
 	}
 	if !at.IsValid() {
 		return nil
@@ -152,32 +152,6 @@ func (c *socketCall) decodeAddressed(pointer uint64, size int) func() {
 		return nil
 	}
 	return func() { c.forward(q) }
-}
-
-// withOwnName makes the call with the true name of such a socket.
-func (c *socketCall) withOwnName(name string) {
-	const longest = 64 // bytes; lampause.h sends one word
-	var data []byte
-	if c.NR == unix.SYS_SENDTO {
-		data = make([]byte, min(c.Args[2], longest))
-	}
-	err := c.fetchSocket()
-	if err == nil && len(data) > 0 {
-		err = c.Read(c.Args[1], data)
-	}
-	if !c.commit() {
-		return
-	}
-	switch to := (&unix.SockaddrUnix{Name: name}); {
-	case err != nil:
-	case c.NR == unix.SYS_SENDTO:
-		err = unix.Sendto(c.socket, data, unix.MSG_NOSIGNAL, to)
-	case c.NR == unix.SYS_BIND:
-		err = unix.Bind(c.socket, to)
-	default:
-		err = unix.Connect(c.socket, to)
-	}
-	c.finish(len(data), err)
 }
 
 // forward answers a call that returns nothing.

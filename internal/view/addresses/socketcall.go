@@ -77,10 +77,7 @@ func (c *socketCall) ask(q netcall.Request) (reply netcall.Reply, fd int, ok boo
 // call has ended instead. The step that calls send must then return.
 func (c *socketCall) send(q netcall.Request, next func(reply netcall.Reply, fd int, ok bool)) {
 	changes := q.Op == netcall.Bind || q.Op == netcall.Listen
-	var err error
-	if q.Op != netcall.Interface {
-		err = c.fetchSocket()
-	}
+	err := c.fetchSocket()
 	if errors.Is(err, errors.ErrUnsupported) && (q.Op == netcall.SockName || q.Op == netcall.PeerName) {
 		c.Continue() // it has a filter of its own, and so no socket of the job
 	} else if err != nil {

@@ -18,6 +18,8 @@ import (
 
 // Handler takes the exec calls, and is also the layer's intercept.Editor. The zero value is ready.
 type Handler struct {
+	Link func() string // unless nil, it names the interface of a pod in the network of its host
+
 	mu   sync.Mutex
 	kept map[string]bool // keys of environments that need no correction, unless a launcher gets them
 }
@@ -37,6 +39,9 @@ func (h *Handler) Handle(call *intercept.Call) bool {
 		c.Dir, c.Path = c.Int(0), 1
 	} else if c.NR != unix.SYS_EXECVE {
 		return false
+	}
+	if h.Link != nil {
+		h.Link() // its first call waits, which the tracer must not do in Edit
 	}
 	if !c.ReachesEditor() && h.mayChange(c) {
 		c.ContinueToEditor()
@@ -95,7 +100,15 @@ func (h *Handler) Keeps(p intercept.Program) bool {
 
 // Edit implements intercept.Editor.
 func (h *Handler) Edit(p intercept.Program) (argv, env []string) {
-	argv, env = rankenv.OverruleOptions(p.Env, p.Exe, p.Argv), rankenv.Overrule(p.Env, p.Exe, p.Argv)
+	if h.Link != nil {
+		if env = rankenv.Relink(p.Env, h.Link); env != nil {
+			p.Env = env
+		}
+	}
+	argv = rankenv.OverruleOptions(p.Env, p.Exe, p.Argv)
+	if overruled := rankenv.Overrule(p.Env, p.Exe, p.Argv); overruled != nil {
+		env = overruled
+	}
 	if env == nil && !rankenv.Launches(p.Exe, p.Argv) {
 		h.mu.Lock()
 		defer h.mu.Unlock()

@@ -88,6 +88,7 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error 
 	e, m := b.engine, r.Manifest()
 	cfg := migrate.Config{
 		Log: e.cfg.Log, Sources: &b.from, Scratch: e.cfg.Scratch, OldPrograms: e.cfg.Pod.Spec.OldPrograms,
+		Abstract: e.streams.AbstractNames(),
 		Verified: true, // by the daemon, before the order
 		Fatal:    true, // as in New
 		Files:    job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Guard: e.cfg.Guard, Permit: e.cfg.permit, AwaitLocks: job.LocksOutlive,

@@ -12,10 +12,11 @@ import (
 // and is not called if a pod is replaced first.
 func (n *Network) FindCaller(from, to netip.AddrPort, found func(*stream.Caller)) {
 	self, book := n.place()
+	host := n.sources.findHost(from.Addr())
 	var askNext func(pods []job.PodAddress)
 	askNext = func(pods []job.PodAddress) {
 		i := slices.IndexFunc(pods, func(pod job.PodAddress) bool {
-			return pod.Host == from.Addr() || pod.IP == self.IP && from.Addr().IsLoopback()
+			return pod.Host == host || pod.IP == self.IP && from.Addr().IsLoopback()
 		})
 		if i < 0 {
 			n.cfg.Log.Debug().Stringer("from", from).Msg("a connection from outside of the job is reset")

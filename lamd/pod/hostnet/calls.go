@@ -44,8 +44,16 @@ func (c *call) findPod() job.PodAddress {
 
 func (c *call) make() (reply netcall.Reply, err error) {
 	self, _ := c.place()
-	if c.Op == netcall.Interface {
+	switch c.Op {
+	case netcall.Interface:
 		return netcall.Reply{Link: c.Interface(), Host: self.Host}, nil
+	case netcall.BindAbstract:
+		return reply, c.sockets.AbstractNames().Bind(c.sys, c.Socket, c.Name)
+	case netcall.ActualName:
+		return netcall.Reply{Name: c.sockets.AbstractNames().Actual(c.Name)}, nil
+	case netcall.VirtualName:
+		return netcall.Reply{Name: c.sockets.AbstractNames().Virtual(c.Name)}, nil
+	default:
 	}
 	kind, err := c.sys.SockInt(c.Socket, unix.SOL_SOCKET, unix.SO_TYPE)
 	if err != nil {
@@ -86,7 +94,9 @@ func (c *call) connect() {
 		to = netip.AddrPortFrom(netip.IPv6Loopback(), to.Port())
 	}
 	resume := c.Suspend(func() { c.Fail(context.Canceled) })
-	c.post(c.findPod(), question{To: to}, func(found answer) {
+	self, _ := c.place()
+	pod := c.findPod()
+	c.post(pod, question{To: to, Route: c.sources.findRoute(self.Host, pod.Host)}, func(found answer) {
 		resume(func() {
 			reply, err := c.dial(to, found)
 			c.Finish(reply, -1, err)

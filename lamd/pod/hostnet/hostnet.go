@@ -40,6 +40,7 @@ type Config struct {
 	Carry   frames.Config
 	Servers []netip.AddrPort // that are known by this pod's name, and stay where they are
 	Private uint16           // a port at which only the job itself is ever reached
+	Named   bool             // the pods have the names of their first hosts
 	First   bool             // the processes begin here, and are not rebuilt
 	Guards  bool             // as in netcall.Pod
 	Warn    func(text string)
@@ -63,7 +64,8 @@ type Network struct {
 	peers *frames.Peers    // nil before Connect
 	lines map[string]*line // by the MAC of the other pod
 
-	services map[uint16]bool // see services.go
+	services, used map[uint16]bool // see services.go
+	sources        sources
 }
 
 // New returns the network of a pod. Keep has to follow, and then Run.
@@ -71,7 +73,7 @@ func New(cfg Config) *Network {
 	return &Network{
 		cfg: cfg, sys: kernel.New(nil), made: make(chan *frames.Peers, 1),
 		pod:  netcall.Pod{Table: netnames.NewTable(cfg.Self, cfg.Book, cfg.Hosts), Suffix: "." + rand.Text(), Guards: cfg.Guards},
-		self: cfg.Self, book: cfg.Book, lines: map[string]*line{}, services: map[uint16]bool{},
+		self: cfg.Self, book: cfg.Book, lines: map[string]*line{}, services: map[uint16]bool{}, used: map[uint16]bool{},
 	}
 }
 

@@ -15,8 +15,9 @@ import (
 // question is what one supervisor asks another: where its virtual address To listens, or, with From, whether it has made
 // the connection with these real addresses.
 type question struct {
-	From netip.AddrPort
-	To   netip.AddrPort
+	From  netip.AddrPort
+	To    netip.AddrPort
+	Route route // without From: by which the client may come
 
 	Datagrams *datagram.Batch // in place of a question
 }
@@ -42,6 +43,7 @@ func (n *Network) reply(q question) answer {
 		}
 		return answer{}
 	}
+	n.sources.noteRoute(q.Route)
 	at, foreign := n.sockets.Resolve(q.To)
 	server := slices.IndexFunc(n.cfg.Servers, func(s netip.AddrPort) bool { return s.Port() == q.To.Port() })
 	switch {

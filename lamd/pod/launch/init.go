@@ -45,7 +45,7 @@ func (p *Processes) startInit(ctx context.Context) (*sandbox.Sandbox, error) {
 		return nil, err
 	}
 	defer func() { _ = log.Close() }() // pod-init has its copy
-	host := &sandbox.Host{Name: p.cfg.Hostname, Hosts: p.cfg.Hosts}
+	host := &sandbox.Host{Name: p.cfg.Hostname, Hosts: p.cfg.Hosts, Redirects: p.cfg.Redirects}
 	if p.cfg.Spec.Launcher != "" {
 		if host.Program, err = os.Executable(); err != nil {
 			return nil, err

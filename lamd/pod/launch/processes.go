@@ -17,6 +17,7 @@ import (
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/host/limits"
 	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/internal/netnames"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/rankenv"
@@ -49,6 +50,8 @@ type Config struct {
 	Log     zerolog.Logger
 	Shared  SharedNetwork // nil if the pod has a network namespace
 	Calls   *os.File      // netcall.Server.File
+
+	Redirects *netnames.Redirects // as in sandbox.Host
 }
 
 // SharedNetwork is that of a pod in the network of its host, as hostnet.Network.

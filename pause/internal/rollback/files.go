@@ -60,6 +60,7 @@ func (rb *Rollback) planFiles(live *fdtable.Table) *filePlan {
 	pl := &filePlan{snap: rb.snap, made: map[int]bool{}, uses: rb.snap.IndexUses()}
 	pl.ours = &process.Descriptions{
 		Undone: rb.undone, NowIs: rb.snap.NowIs, Object: pl.openObjectOf, Note: pl.note, Permit: rb.cfg.Permit, Guard: *rb.guard(),
+		Abstract: rb.cfg.Abstract,
 	}
 	pl.Plan = live.Plan(rb.epoch(), pl.ours, pl.keeps)
 	kept := map[string]bool{}

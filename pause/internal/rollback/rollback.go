@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/netnames"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/internal/stream"
@@ -37,8 +38,9 @@ type Options struct {
 	Guard  func() process.Guard
 	Undo   func(ctx context.Context) error
 
-	Scratch    *scratch.Tracker // may be nil
-	FilesFreed bool             // the caller has called Tree.FreeFiles
+	Scratch    *scratch.Tracker   // may be nil
+	Abstract   *netnames.Abstract // likewise
+	FilesFreed bool               // the caller has called Tree.FreeFiles
 }
 
 // Result is the outcome of Run.
