@@ -88,6 +88,15 @@ func (w *Witness) prepareShow(t *fileid.Table) error {
 	return errors.Join(err, w.layer.Renew())
 }
 
+// watchUDP carries out WatchUDP.
+func watchUDP(w *Witness, numbers []int) error {
+	if !w.network.onHost {
+		return nil
+	}
+	w.network.handler.WatchUDP(numbers)
+	return w.layer.Renew()
+}
+
 // show carries out Show.
 func (w *Witness) show(t *fileid.Table) (Answer, error) {
 	if !w.layer.Active() {

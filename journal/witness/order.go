@@ -47,6 +47,7 @@ const (
 	// These need no journal, nor do Swap and Take.
 	Intercept Op = "intercept" // before the first process: makes Show possible where Open has not. With Identities it needs no new filters
 	Show      Op = "show"      // stat(2) translates by Identities. If the answer is Unwatched, it plans the filters for that
+	WatchUDP  Op = "watch-udp" // before the first process, in the hosts' network: UDP sockets will have the Numbers
 	Histories Op = "histories" // of all Sockets of the frozen processes, in the hosts' network
 )
 
@@ -77,6 +78,7 @@ type Order struct {
 	Listeners map[int]int `json:"listeners,omitempty"` // Take: descriptors by pid
 
 	Sockets []uint64 `json:"sockets,omitempty"` // Histories: inodes
+	Numbers []int    `json:"numbers,omitempty"` // WatchUDP: of descriptors
 
 	Identities *fileid.Table `json:"identities,omitempty"` // Show; nil withdraws one whose filters were not installed
 

@@ -61,6 +61,8 @@ func (w *Witness) Handle(question []byte) func() ([]byte, error) {
 		err = w.open(o)
 	case o.Op == Intercept:
 		err = w.prepareShow(o.Identities)
+	case o.Op == WatchUDP:
+		err = watchUDP(w, o.Numbers)
 	case o.Op == Show:
 		a, err = w.show(o.Identities)
 	case o.Op == Histories && w.network.onHost && w.layer.Active():

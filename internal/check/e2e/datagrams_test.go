@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/internal/check/release"
 	"github.com/lampause/lampause/internal/check/sitetest"
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/job"
 )
 
 // UDP in the hosts' network gives the results of a plain run: beside a twin job and strangers with the same ports, and through
@@ -95,4 +97,37 @@ func keepDatagrams(m *machines, args func(gates string) []string) {
 	if said := r.err.String(); strings.Contains(said, "not rebuilt") || !strings.Contains(said, "UDP broadcasts") {
 		m.t.Errorf("want a trial restore, and a warning of broadcasts: %s", said)
 	}
+}
+
+// releasedDatagrams has UDP sockets with ordinary numbers, and an unread datagram, until a file exists.
+const releasedDatagrams = `import os, socket, sys, time
+own = socket.gethostbyname(socket.gethostname())
+loop, named = (socket.socket(type=socket.SOCK_DGRAM) for _ in "12")
+loop.bind(("127.0.0.1", 7000))
+named.bind((own, 7001))
+loop.sendto(b"unread", loop.getsockname())
+print("bound", flush=True)
+while not os.path.exists(sys.argv[1]):
+    time.sleep(0.05)
+assert loop.recvmsg(9) == (b"unread", [], 0, ("127.0.0.1", 7000))
+named.sendmsg([b"new"], [], socket.MSG_NOSIGNAL, (own, 7001))
+assert named.recvmsg(9) == (b"new", [], 0, (own, 7001))`
+
+func TestReleasedDatagrams(t *testing.T) {
+	tier.Cluster(t)
+	t.Parallel()
+	forReleases(t, release.Since(release.Fourth), func(c *cluster, rel release.Commit) {
+		c = installRelease(c, rel)
+		c.bootAgain(2, 1, "--network", "host")
+		r := c.start(3*releaseWait, "-n", "2", "-ppn", "1", "--launcher", "pmi", "/usr/bin/python3", "-c", releasedDatagrams, c.dir+"/gate")
+		r.awaitText("bound\nbound")
+		id := c.awaitNewestJob().String()
+		c.must("lam", "vacate", id)
+		r.endsWith(job.ExitCheckpoint)
+		c.must("lam", "halt")
+		release.Upgrade(c.t, build().dir, c.bins)
+		c.bootAgain(2, 1, "--network", "host")
+		formattest.Must(c.t, os.WriteFile(c.dir+"/gate", nil, 0o644))
+		c.startCommand(releaseWait, "lam", "restart", "--attach", id).endsWith(0)
+	})
 }

@@ -154,9 +154,25 @@ func prepareInterception(ctx context.Context, init Init, m *image.Manifest) (err
 	return err
 }
 
+// watchUDP tells init the descriptor numbers of the UDP sockets that have addresses.
+func watchUDP(ctx context.Context, init Init, m *image.Manifest) (err error) {
+	o := witness.Order{Op: witness.WatchUDP}
+	for i := range m.Processes {
+		for _, fd := range m.Processes[i].FDs {
+			if u := m.Description(fd.Desc).UDP; u != nil && u.Local != "" && !slices.Contains(o.Numbers, fd.Num) {
+				o.Numbers = append(o.Numbers, fd.Num)
+			}
+		}
+	}
+	if with, ok := init.(witnessed); ok && len(o.Numbers) > 0 {
+		_, err = with.Files(ctx, o)
+	}
+	return err
+}
+
 // startSeeds starts the seeds for the processes of m. The caller ends them, also after an error.
 func startSeeds(ctx context.Context, init Init, m *image.Manifest) (seeds []pid1.Process, pids []int, _ error) {
-	if err := prepareInterception(ctx, init, m); err != nil {
+	if err := errors.Join(watchUDP(ctx, init, m), prepareInterception(ctx, init, m)); err != nil {
 		return nil, nil, err
 	}
 	for i := range min(len(m.Ranks), maxSeeds()) {

@@ -31,7 +31,7 @@ type Network struct {
 	accepting  atomic.Int32          // calls with the supervisor, which may have taken a connection out of its queue for them
 	plain      sync.Map              // devices and inodes; see notePlain
 	plainCount atomic.Uint32
-	aliases    aliasCache
+	udp        udpState
 }
 
 // Connect precedes the first call.
@@ -41,7 +41,7 @@ func (n *Network) Connect(inherited netcall.Line) (err error) {
 }
 
 // Rules announce the calls that name addresses.
-func (*Network) Rules() []intercept.Rule {
+func (n *Network) Rules() []intercept.Rule {
 	on, is, isNot := intercept.On, intercept.Is, intercept.IsNot
 	from, to := intercept.AtLeast(0, firstRouting), intercept.AtMost(0, lastRouting)
 	messages := intercept.Frequent( // these calls also carry the messages of ranks
@@ -49,7 +49,7 @@ func (*Network) Rules() []intercept.Rule {
 		on(unix.SYS_RECVFROM, from, to, is(3, unix.MSG_DONTWAIT), is(2, 8192)), // of musl
 		on(unix.SYS_RECVMSG, from, to),
 		on(unix.SYS_SENDTO, isNot(5, 0)))
-	return append(append(messages, udpRules()...),
+	return append(append(messages, n.udpRules()...),
 		on(unix.SYS_BIND), on(unix.SYS_LISTEN), on(unix.SYS_CONNECT), on(unix.SYS_ACCEPT), on(unix.SYS_ACCEPT4),
 		on(unix.SYS_GETSOCKNAME), on(unix.SYS_GETPEERNAME),
 		on(unix.SYS_SOCKET, is(0, unix.AF_NETLINK), is(2, unix.NETLINK_ROUTE)),

@@ -1,11 +1,14 @@
 package addresses
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -21,16 +24,38 @@ const (
 	lastUDP  = firstUDP + 31
 )
 
-// aliasCache has the supervisor's answers, which never change.
-type aliasCache struct{ byPeer, peers sync.Map }
+// udpState is what a Network knows of UDP.
+type udpState struct {
+	aliases, peers sync.Map              // the supervisor's answers, which never change
+	restored       atomic.Pointer[[]int] // see WatchUDP
+}
+
+func (u *udpState) restoredNumbers() []int { return *cmp.Or(u.restored.Load(), new([]int)) }
+
+func (u *udpState) watches(fd int) bool {
+	return isUDPNumber(fd) || slices.Contains(u.restoredNumbers(), fd)
+}
+
+// WatchUDP adds rules for the UDP sockets of an image that have other numbers, as in those of earlier releases. Only the
+// first call counts, after which processes exist.
+func (n *Network) WatchUDP(numbers []int) {
+	const most = 64 // filters are limited in length
+	numbers = slices.DeleteFunc(slices.Clone(numbers), isUDPNumber)
+	numbers = numbers[:min(len(numbers), most)]
+	n.udp.restored.CompareAndSwap(nil, &numbers)
+}
 
 // udpRules announce what only UDP needs.
-func udpRules() []intercept.Rule {
+func (n *Network) udpRules() []intercept.Rule {
 	const typeBits = 0xf // SOCK_TYPE_MASK
 	on, is := intercept.On, intercept.Is
 	from, to := intercept.AtLeast(0, firstUDP), intercept.AtMost(0, lastUDP)
 	dgram, only := intercept.Has(1, unix.SOCK_DGRAM), intercept.Lacks(1, typeBits&^unix.SOCK_DGRAM)
-	return append(intercept.Frequent(on(unix.SYS_SENDMSG, from, to), on(unix.SYS_RECVMSG, from, to)),
+	messages := []intercept.Rule{on(unix.SYS_SENDMSG, from, to), on(unix.SYS_RECVMSG, from, to)}
+	for _, fd := range n.udp.restoredNumbers() {
+		messages = append(messages, on(unix.SYS_SENDMSG, is(0, uint32(fd))), on(unix.SYS_RECVMSG, is(0, uint32(fd)))) //nolint:gosec // a descriptor
+	}
+	return append(intercept.Frequent(messages...),
 		on(unix.SYS_SENDMMSG), on(unix.SYS_RECVMMSG),
 		on(unix.SYS_SOCKET, is(0, unix.AF_INET), dgram, only), on(unix.SYS_SOCKET, is(0, unix.AF_INET6), dgram, only),
 		on(unix.SYS_DUP, from, to), on(unix.SYS_FCNTL, from, to, is(1, unix.F_DUPFD)), on(unix.SYS_FCNTL, from, to, is(1, unix.F_DUPFD_CLOEXEC)))
@@ -120,7 +145,7 @@ func (c *socketCall) fetchUDP(at netip.AddrPort) bool {
 func (c *socketCall) addressUDP() {
 	q := netcall.Request{Op: netcall.Connect, Addr: c.readAddress(c.Args[1], c.Int(2))}
 	if c.NR == unix.SYS_BIND {
-		q.Op, q.Unwatched = netcall.Bind, !isUDPNumber(c.Int(0))
+		q.Op, q.Unwatched = netcall.Bind, !c.network.udp.watches(c.Int(0))
 	}
 	if !q.Addr.IsValid() {
 		c.Continue()

@@ -141,7 +141,7 @@ func (c *socketCall) sendUDP() {
 		if err != nil {
 			return 0, err
 		}
-		if _, _, ok := c.ask(netcall.Request{Op: netcall.Sent, Unwatched: !isUDPNumber(c.Int(0))}); !ok {
+		if _, _, ok := c.ask(netcall.Request{Op: netcall.Sent, Unwatched: !c.network.udp.watches(c.Int(0))}); !ok {
 			return 0, errEnded
 		}
 		return n, nil
@@ -154,7 +154,7 @@ func (c *socketCall) sendUDP() {
 func (c *socketCall) sendMessage(m message, flags int) (int, error) {
 	var to unix.Sockaddr
 	if peer := c.readDestination(m); peer.IsValid() {
-		alias, err := c.translate(netcall.Request{Op: netcall.Datagram, Addr: peer}, &c.network.aliases.byPeer, datagram.IsRelayed(c.sys, c.socket))
+		alias, err := c.translate(netcall.Request{Op: netcall.Datagram, Addr: peer}, &c.network.udp.aliases, datagram.IsRelayed(c.sys, c.socket))
 		if err != nil {
 			return 0, err
 		}
@@ -251,7 +251,7 @@ func (c *socketCall) receiveMessage(m message, flags int) (int, error) {
 	n, controlSize, resultFlags, sender, err := unix.Recvmsg(c.socket, data, control, flags|unix.MSG_DONTWAIT)
 	from, err := kernel.AddrOf(sender, err)
 	if err == nil {
-		from, err = c.translate(netcall.Request{Op: netcall.Sender, Addr: from}, &c.network.aliases.peers, true)
+		from, err = c.translate(netcall.Request{Op: netcall.Sender, Addr: from}, &c.network.udp.peers, true)
 	}
 	if err != nil {
 		return 0, err

@@ -84,7 +84,7 @@ func (p *Processes) Files(ctx context.Context, o witness.Order) (witness.Answer,
 	p.mu.Lock()
 	err = p.blind
 	p.mu.Unlock()
-	if err != nil && !slices.Contains([]witness.Op{witness.Intercept, witness.Show, witness.Swap, witness.Take, witness.Histories}, o.Op) { // these need no journal
+	if err != nil && !slices.Contains([]witness.Op{witness.Intercept, witness.WatchUDP, witness.Show, witness.Swap, witness.Take, witness.Histories}, o.Op) { // these need no journal
 		return witness.Answer{}, err
 	}
 	a, err := init.Files(ctx, o)
