@@ -53,6 +53,8 @@ func memoryWriters() map[string]string {
 		"addresses.tellAddress":    "the address of an interface",
 		"addresses.tellFlags":      "its flags",
 		"addresses.listAddresses":  "the result of SIOCGIFCONF",
+		"addresses.receiveMessage": "a datagram",
+		"addresses.transferAll":    "the lengths of several",
 		"addresses.receiveRouting": "a reply of netlink",
 		"sigtrace.growStack":       "the initial stack after execve, with overruled MPI settings",
 	}

@@ -72,7 +72,7 @@ func (n *Network) Handle(call *intercept.Call) bool {
 
 // decode returns what answers the call, or nil if the call is left to other handlers and the kernel.
 func (c *socketCall) decode() func() {
-	if answer, ours := c.decodeUDP(); ours {
+	if answer, ours := (udpCall{c}).decode(); ours {
 		return answer
 	}
 	switch c.NR {

@@ -63,93 +63,96 @@ func (n *Network) udpRules() []intercept.Rule {
 
 func isUDPNumber(fd int) bool { return firstUDP <= fd && fd <= lastUDP }
 
-// decodeUDP is decode for UDP sockets. ours is false for all other calls.
-func (c *socketCall) decodeUDP() (answer func(), ours bool) {
-	switch c.NR {
+// udpCall is a call that makes or uses a UDP socket.
+type udpCall struct{ call *socketCall }
+
+// decode is socketCall.decode for UDP sockets. ours is false for all other calls.
+func (u udpCall) decode() (answer func(), ours bool) {
+	switch u.call.NR {
 	case unix.SYS_SOCKET:
-		if ours = c.Int(0) != unix.AF_NETLINK && c.Int(2) != unix.IPPROTO_MPTCP; ours && !c.Thread.Crowded() {
-			answer = c.openUDP
+		if ours = u.call.Int(0) != unix.AF_NETLINK && u.call.Int(2) != unix.IPPROTO_MPTCP; ours && !u.call.Thread.Crowded() {
+			answer = u.open
 		}
 		return answer, ours
 	case unix.SYS_DUP, unix.SYS_FCNTL:
-		if isUDPNumber(c.Int(0)) && (c.NR == unix.SYS_DUP || (c.Int(1) == unix.F_DUPFD || c.Int(1) == unix.F_DUPFD_CLOEXEC) && c.Args[2] <= firstUDP) && !c.Thread.Crowded() {
-			answer = c.duplicateUDP
+		if isUDPNumber(u.call.Int(0)) && (u.call.NR == unix.SYS_DUP || (u.call.Int(1) == unix.F_DUPFD || u.call.Int(1) == unix.F_DUPFD_CLOEXEC) && u.call.Args[2] <= firstUDP) && !u.call.Thread.Crowded() {
+			answer = u.duplicate
 		}
 	case unix.SYS_BIND, unix.SYS_CONNECT:
-		answer = c.addressUDP
+		answer = u.setAddress
 	case unix.SYS_SENDTO, unix.SYS_SENDMSG, unix.SYS_SENDMMSG:
-		answer = c.sendUDP
+		answer = u.send
 	case unix.SYS_RECVFROM, unix.SYS_RECVMSG, unix.SYS_RECVMMSG:
-		answer = c.receiveUDP
+		answer = u.receive
 	}
-	return answer, answer != nil && c.identify() == "UDP"
+	return answer, answer != nil && u.call.identify() == "UDP"
 }
 
 // sharesNetwork is false for a caller that has made a network namespace, whose sockets the kernel serves.
-func (c *socketCall) sharesNetwork() bool {
-	theirs, err := os.Readlink(procfs.Path(c.Thread.ID, "ns/net"))
+func (u udpCall) sharesNetwork() bool {
+	theirs, err := os.Readlink(procfs.Path(u.call.Thread.ID, "ns/net"))
 	ours, _ := os.Readlink(procfs.Path(procfs.Self, "ns/net")) // likewise, a kernel may have none
 	return err != nil || theirs == ours
 }
 
-func (c *socketCall) openUDP() {
-	c.placeUDP(c.Int(1)&unix.SOCK_CLOEXEC != 0, func() (int, error) { return unix.Socket(c.Int(0), c.Int(1)|unix.SOCK_CLOEXEC, c.Int(2)) })
+func (u udpCall) open() {
+	u.place(u.call.Int(1)&unix.SOCK_CLOEXEC != 0, func() (int, error) { return unix.Socket(u.call.Int(0), u.call.Int(1)|unix.SOCK_CLOEXEC, u.call.Int(2)) })
 }
 
-func (c *socketCall) duplicateUDP() {
-	c.placeUDP(c.NR == unix.SYS_FCNTL && c.Int(1) == unix.F_DUPFD_CLOEXEC, func() (int, error) { return c.TakeFD(c.Int(0)) })
+func (u udpCall) duplicate() {
+	u.place(u.call.NR == unix.SYS_FCNTL && u.call.Int(1) == unix.F_DUPFD_CLOEXEC, func() (int, error) { return u.call.TakeFD(u.call.Int(0)) })
 }
 
-// placeUDP answers a call that returns a UDP socket. Programs reopen a standard stream by taking the lowest number.
-func (c *socketCall) placeUDP(closeOnExec bool, open func() (int, error)) {
+// place answers a call that returns a UDP socket. Programs reopen a standard stream by taking the lowest number.
+func (u udpCall) place(closeOnExec bool, open func() (int, error)) {
 	opening := intercept.Opening{
 		First: firstUDP, Last: lastUDP, CloseOnExec: closeOnExec, Open: open,
 		Free: func(c *intercept.Call) int { return freeNumber(c, firstUDP, lastUDP) },
 	}
-	if freeNumber(c.Call, 0, 2) != none || !c.sharesNetwork() || c.commit() && !c.OpenInRange(opening) {
-		c.Continue()
+	if freeNumber(u.call.Call, 0, 2) != none || !u.sharesNetwork() || u.call.commit() && !u.call.OpenInRange(opening) {
+		u.call.Continue()
 	}
 }
 
 // readAddress returns an invalid address for all that the socket would not take as one of the internet.
-func (c *socketCall) readAddress(pointer uint64, size int) netip.AddrPort {
+func (u udpCall) readAddress(pointer uint64, size int) netip.AddrPort {
 	raw := make([]byte, min(max(size, 0), unix.SizeofSockaddrInet6))
-	if len(raw) < 2 || c.Read(pointer, raw) != nil {
+	if len(raw) < 2 || u.call.Read(pointer, raw) != nil {
 		return netip.AddrPort{}
 	}
-	if raw[0]|raw[1] == unix.AF_UNSPEC && c.family == unix.AF_INET && c.NR != unix.SYS_CONNECT { // as old programs leave it
+	if raw[0]|raw[1] == unix.AF_UNSPEC && u.call.family == unix.AF_INET && u.call.NR != unix.SYS_CONNECT { // as old programs leave it
 		binary.NativeEndian.PutUint16(raw, unix.AF_INET)
 	}
 	family, at := parseAddress(raw)
-	if family != c.family && (family != unix.AF_INET || c.NR == unix.SYS_BIND) {
+	if family != u.call.family && (family != unix.AF_INET || u.call.NR == unix.SYS_BIND) {
 		return netip.AddrPort{}
 	}
 	return at
 }
 
-// fetchUDP is fetchSocket for a call that may name an address, and returns false if the call has ended. A caller whose socket
+// fetch is fetchSocket for a call that may name an address, and returns false if the call has ended. A caller whose socket
 // cannot be taken because of its own seccomp filter reaches all but the job's addresses.
-func (c *socketCall) fetchUDP(at netip.AddrPort) bool {
-	switch err := c.fetchSocket(); {
-	case !c.sharesNetwork(), errors.Is(err, errors.ErrUnsupported) && !c.network.Has(at.Addr()):
-		c.conclude(netcall.Reply{GoOn: true})
+func (u udpCall) fetch(at netip.AddrPort) bool {
+	switch err := u.call.fetchSocket(); {
+	case !u.sharesNetwork(), errors.Is(err, errors.ErrUnsupported) && !u.call.network.Has(at.Addr()):
+		u.call.conclude(netcall.Reply{GoOn: true})
 	case err != nil:
-		c.finish(0, err)
+		u.call.finish(0, err)
 	default:
 		return true
 	}
 	return false
 }
 
-// addressUDP answers bind(2) and connect(2).
-func (c *socketCall) addressUDP() {
-	q := netcall.Request{Op: netcall.Connect, Addr: c.readAddress(c.Args[1], c.Int(2))}
-	if c.NR == unix.SYS_BIND {
-		q.Op, q.Unwatched = netcall.Bind, !c.network.udp.watches(c.Int(0))
+// setAddress answers bind(2) and connect(2).
+func (u udpCall) setAddress() {
+	q := netcall.Request{Op: netcall.Connect, Addr: u.readAddress(u.call.Args[1], u.call.Int(2))}
+	if u.call.NR == unix.SYS_BIND {
+		q.Op, q.Unwatched = netcall.Bind, !u.call.network.udp.watches(u.call.Int(0))
 	}
 	if !q.Addr.IsValid() {
-		c.Continue()
-	} else if c.fetchUDP(q.Addr) && c.commit() {
-		c.forward(q)
+		u.call.Continue()
+	} else if u.fetch(q.Addr) && u.call.commit() {
+		u.call.forward(q)
 	}
 }

@@ -37,24 +37,26 @@ type message struct {
 // errEnded means that the call has ended, or its caller has left.
 var errEnded = errors.New("the call has ended")
 
-func (c *socketCall) hasMany() bool { return c.NR == unix.SYS_SENDMMSG || c.NR == unix.SYS_RECVMMSG }
+func (u udpCall) hasMany() bool {
+	return u.call.NR == unix.SYS_SENDMMSG || u.call.NR == unix.SYS_RECVMMSG
+}
 
 // readMessages returns the call's messages up to the first invalid one, and its flags.
-func (c *socketCall) readMessages() (all []message, flags int) {
-	if c.NR == unix.SYS_SENDTO || c.NR == unix.SYS_RECVFROM {
-		return []message{{name: c.Args[4], nameSize: c.Args[5], vector: c.Args[1:3]}}, c.Int(3)
+func (u udpCall) readMessages() (all []message, flags int) {
+	if u.call.NR == unix.SYS_SENDTO || u.call.NR == unix.SYS_RECVFROM {
+		return []message{{name: u.call.Args[4], nameSize: u.call.Args[5], vector: u.call.Args[1:3]}}, u.call.Int(3)
 	}
-	count, flags := 1, c.Int(2)
-	if c.hasMany() {
-		count, flags = min(c.Int(2), vectorMost), c.Int(3)
+	count, flags := 1, u.call.Int(2)
+	if u.hasMany() {
+		count, flags = min(u.call.Int(2), vectorMost), u.call.Int(3)
 	}
-	for at := c.Args[1]; len(all) < count; at += headerSize {
+	for at := u.call.Args[1]; len(all) < count; at += headerSize {
 		var h [6]uint64
-		if c.Read(at, kernel.Bytes(h[:])) != nil || h[3] > vectorMost {
+		if u.call.Read(at, kernel.Bytes(h[:])) != nil || h[3] > vectorMost {
 			break
 		}
 		m := message{at, h[0], h[1], h[4], h[5], make([]uint64, 2*h[3])}
-		if h[3] > 0 && c.Read(h[2], kernel.Bytes(m.vector)) != nil {
+		if h[3] > 0 && u.call.Read(h[2], kernel.Bytes(m.vector)) != nil {
 			break
 		}
 		all = append(all, m)
@@ -84,14 +86,14 @@ func (m message) copyData(data []byte, transfer func(at uint64, part []byte) err
 }
 
 // transferAll sends or receives messages until one fails, and returns the result of the call.
-func (c *socketCall) transferAll(all []message, transfer func(message) (int, error)) (int, error) {
-	if !c.hasMany() {
+func (u udpCall) transferAll(all []message, transfer func(message) (int, error)) (int, error) {
+	if !u.hasMany() {
 		return transfer(all[0])
 	}
 	for i, m := range all {
 		n, err := transfer(m)
 		if err == nil {
-			err = c.Write(m.header+lengthAt, halfWords(uint32(n))) //nolint:gosec // of a datagram
+			err = u.call.Write(m.header+lengthAt, halfWords(uint32(n))) //nolint:gosec // of a datagram
 		}
 		if err != nil && (i == 0 || errors.Is(err, errEnded)) {
 			return 0, err
@@ -103,12 +105,12 @@ func (c *socketCall) transferAll(all []message, transfer func(message) (int, err
 }
 
 // translate returns the address with which the supervisor answers a request, from a cache if useCache.
-func (c *socketCall) translate(q netcall.Request, cache *sync.Map, useCache bool) (netip.AddrPort, error) {
+func (u udpCall) translate(q netcall.Request, cache *sync.Map, useCache bool) (netip.AddrPort, error) {
 	known, _ := cache.Load(q.Addr)
 	if at, ok := known.(netip.AddrPort); ok && useCache {
 		return at, nil
 	}
-	reply, _, ok := c.ask(q)
+	reply, _, ok := u.call.ask(q)
 	switch {
 	case !ok:
 		return reply.Addr, errEnded
@@ -120,54 +122,54 @@ func (c *socketCall) translate(q netcall.Request, cache *sync.Map, useCache bool
 	return reply.Addr, nil
 }
 
-func (c *socketCall) readDestination(m message) netip.AddrPort {
-	return c.readAddress(m.name, int(int32(m.nameSize))) //nolint:gosec // a socklen_t
+func (u udpCall) readDestination(m message) netip.AddrPort {
+	return u.readAddress(m.name, int(int32(m.nameSize))) //nolint:gosec // a socklen_t
 }
 
-// sendUDP answers sendto(2), sendmsg(2) and sendmmsg(2). It waits for the relay, so that a datagram within the pod has arrived
+// send answers sendto(2), sendmsg(2) and sendmmsg(2). It waits for the relay, so that a datagram within the pod has arrived
 // as on a loopback, and that senders cannot overrun the relay.
-func (c *socketCall) sendUDP() {
-	all, flags := c.readMessages()
-	named := slices.IndexFunc(all, func(m message) bool { return c.readDestination(m).IsValid() })
+func (u udpCall) send() {
+	all, flags := u.readMessages()
+	named := slices.IndexFunc(all, func(m message) bool { return u.readDestination(m).IsValid() })
 	if named < 0 {
-		c.Continue()
+		u.call.Continue()
 		return
 	}
-	if !c.fetchUDP(c.readDestination(all[named])) || !c.commit() {
+	if !u.fetch(u.readDestination(all[named])) || !u.call.commit() {
 		return
 	}
-	n, err := c.transferAll(all, func(m message) (int, error) {
-		n, err := c.sendMessage(m, flags)
+	n, err := u.transferAll(all, func(m message) (int, error) {
+		n, err := u.sendMessage(m, flags)
 		if err != nil {
 			return 0, err
 		}
-		if _, _, ok := c.ask(netcall.Request{Op: netcall.Sent, Unwatched: !c.network.udp.watches(c.Int(0))}); !ok {
+		if _, _, ok := u.call.ask(netcall.Request{Op: netcall.Sent, Unwatched: !u.call.network.udp.watches(u.call.Int(0))}); !ok {
 			return 0, errEnded
 		}
 		return n, nil
 	})
 	if !errors.Is(err, errEnded) {
-		c.finish(n, err)
+		u.call.finish(n, err)
 	}
 }
 
-func (c *socketCall) sendMessage(m message, flags int) (int, error) {
+func (u udpCall) sendMessage(m message, flags int) (int, error) {
 	var to unix.Sockaddr
-	if peer := c.readDestination(m); peer.IsValid() {
-		alias, err := c.translate(netcall.Request{Op: netcall.Datagram, Addr: peer}, &c.network.udp.aliases, datagram.IsRelayed(c.sys, c.socket))
+	if peer := u.readDestination(m); peer.IsValid() {
+		alias, err := u.translate(netcall.Request{Op: netcall.Datagram, Addr: peer}, &u.call.network.udp.aliases, datagram.IsRelayed(u.call.sys, u.call.socket))
 		if err != nil {
 			return 0, err
 		}
-		to = kernel.Sockaddr(c.family, alias)
+		to = kernel.Sockaddr(u.call.family, alias)
 	} else if m.name != 0 {
 		return 0, unix.EINVAL
 	}
 	data, control := m.newBuffer(), make([]byte, min(m.controlSize, datagram.Longest))
-	if m.copyData(data, c.Read) != nil || len(control) > 0 && c.Read(m.control, control) != nil {
+	if m.copyData(data, u.call.Read) != nil || len(control) > 0 && u.call.Read(m.control, control) != nil {
 		return 0, unix.EFAULT
 	}
 	setPacketInfo(control, netip.IPv4Unspecified(), 0)
-	return unix.SendmsgN(c.socket, data, control, to, flags|unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL) // a loopback never blocks
+	return unix.SendmsgN(u.call.socket, data, control, to, flags|unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL) // a loopback never blocks
 }
 
 // setPacketInfo replaces the local address and the interface in control messages. Source: ip(7), ipv6(7).
@@ -183,38 +185,38 @@ func setPacketInfo(control []byte, local netip.Addr, link uint32) {
 	}
 }
 
-// receiveUDP answers recvfrom(2), recvmsg(2) and recvmmsg(2). A socket without a port may become a relayed one while the
+// receive answers recvfrom(2), recvmsg(2) and recvmmsg(2). A socket without a port may become a relayed one while the
 // call waits.
-func (c *socketCall) receiveUDP() {
-	all, flags := c.readMessages()
+func (u udpCall) receive() {
+	all, flags := u.readMessages()
 	if flags&unix.MSG_ERRQUEUE != 0 || !slices.ContainsFunc(all, func(m message) bool { return m.name|m.controlSize != 0 }) {
-		c.Continue()
+		u.call.Continue()
 		return
 	}
-	if !c.fetchUDP(netip.AddrPort{}) {
+	if !u.fetch(netip.AddrPort{}) {
 		return
 	}
-	if _, err := c.sys.PeerName(c.socket); err == nil && !datagram.IsRelayed(c.sys, c.socket) {
-		c.conclude(netcall.Reply{GoOn: true})
+	if _, err := u.call.sys.PeerName(u.call.socket); err == nil && !datagram.IsRelayed(u.call.sys, u.call.socket) {
+		u.call.conclude(netcall.Reply{GoOn: true})
 		return
 	}
-	if status, _ := c.sys.FileFlags(c.socket); status&unix.O_NONBLOCK != 0 { // it is open
+	if status, _ := u.call.sys.FileFlags(u.call.socket); status&unix.O_NONBLOCK != 0 { // it is open
 		flags |= unix.MSG_DONTWAIT
 	}
-	for began := time.Now(); c.awaitDatagram(flags, began) && c.commit(); c.committed = false {
-		n, err := c.transferAll(all, func(m message) (int, error) {
+	for began := time.Now(); u.awaitDatagram(flags, began) && u.call.commit(); u.call.committed = false {
+		n, err := u.transferAll(all, func(m message) (int, error) {
 			if m.header != all[0].header && flags&(unix.MSG_DONTWAIT|unix.MSG_WAITFORONE) == 0 {
-				c.awaitMore(began)
+				u.awaitMore(began)
 			}
-			return c.receiveMessage(m, flags&^unix.MSG_WAITFORONE)
+			return u.receiveMessage(m, flags&^unix.MSG_WAITFORONE)
 		})
-		switch ready, _ := c.sys.Poll(c.socket, unix.POLLRDHUP, 0); { // 0 if the call has ended
+		switch ready, _ := u.call.sys.Poll(u.call.socket, unix.POLLRDHUP, 0); { // 0 if the call has ended
 		case errors.Is(err, errEnded):
 		case !errors.Is(err, unix.EAGAIN) || flags&unix.MSG_DONTWAIT != 0:
-			c.finish(n, err)
+			u.call.finish(n, err)
 		case ready&unix.POLLRDHUP != 0: // after shutdown(2) the kernel does not wait
-			c.conclude(netcall.Reply{GoOn: true})
-		case c.Uncommit(): // another thread was faster
+			u.call.conclude(netcall.Reply{GoOn: true})
+		case u.call.Uncommit(): // another thread was faster
 			continue
 		}
 		return
@@ -222,49 +224,49 @@ func (c *socketCall) receiveUDP() {
 }
 
 // awaitDatagram returns false if the call has ended instead.
-func (c *socketCall) awaitDatagram(flags int, began time.Time) bool {
-	idle := isIdle(c.socket)
+func (u udpCall) awaitDatagram(flags int, began time.Time) bool {
+	idle := isIdle(u.call.socket)
 	if idle && flags&unix.MSG_DONTWAIT != 0 {
-		c.finish(0, unix.EAGAIN)
+		u.call.finish(0, unix.EAGAIN)
 		return false
 	}
-	return !idle || c.awaitReadable(began)
+	return !idle || u.call.awaitReadable(began)
 }
 
 // awaitMore waits for a further datagram of recvmmsg(2). Its caller may be held, which keeps signals and checkpoints away. So
 // after a second without one, the call returns what it has, as after a signal.
-func (c *socketCall) awaitMore(began time.Time) {
+func (u udpCall) awaitMore(began time.Time) {
 	limit := time.Second
-	if us, _ := c.sys.SockTimeout(c.socket, unix.SO_RCVTIMEO); us > 0 { // it is open
+	if us, _ := u.call.sys.SockTimeout(u.call.socket, unix.SO_RCVTIMEO); us > 0 { // it is open
 		limit = min(limit, time.Duration(us)*time.Microsecond)
 	}
-	if timeout := make([]uint64, 2); c.ReadWords(4, timeout) == nil {
+	if timeout := make([]uint64, 2); u.call.ReadWords(4, timeout) == nil {
 		limit = min(limit, time.Duration(timeout[0]*1e9+timeout[1])-time.Since(began)) //nolint:gosec // a struct timespec
 	}
-	for end := time.Now().Add(limit); isIdle(c.socket) && time.Now().Before(end) && !c.MustYield(); {
-		_, _ = c.sys.Poll(c.socket, unix.POLLIN, int(intercept.LookEvery.Milliseconds())) // isIdle tells
+	for end := time.Now().Add(limit); isIdle(u.call.socket) && time.Now().Before(end) && !u.call.MustYield(); {
+		_, _ = u.call.sys.Poll(u.call.socket, unix.POLLIN, int(intercept.LookEvery.Milliseconds())) // isIdle tells
 	}
 }
 
-func (c *socketCall) receiveMessage(m message, flags int) (int, error) {
+func (u udpCall) receiveMessage(m message, flags int) (int, error) {
 	data, control := m.newBuffer(), make([]byte, min(m.controlSize, datagram.Longest))
-	n, controlSize, resultFlags, sender, err := unix.Recvmsg(c.socket, data, control, flags|unix.MSG_DONTWAIT)
+	n, controlSize, resultFlags, sender, err := unix.Recvmsg(u.call.socket, data, control, flags|unix.MSG_DONTWAIT)
 	from, err := kernel.AddrOf(sender, err)
 	if err == nil {
-		from, err = c.translate(netcall.Request{Op: netcall.Sender, Addr: from}, &c.network.udp.peers, true)
+		from, err = u.translate(netcall.Request{Op: netcall.Sender, Addr: from}, &u.call.network.udp.peers, true)
 	}
 	if err != nil {
 		return 0, err
 	}
 	sizeAt := m.nameSize
-	if err = m.copyData(data[:min(n, len(data))], c.Write); m.header != 0 {
+	if err = m.copyData(data[:min(n, len(data))], u.call.Write); m.header != 0 {
 		const loopback = 1 // its index
-		setPacketInfo(control[:controlSize], datagram.LocalAddress(&c.network.Table, from.Addr()), loopback)
-		sizeAt, err = m.header+nameSizeAt, errors.Join(err, c.Write(m.control, control[:controlSize]),
-			c.Write(m.header+controlSizeAt, halfWords(uint32(controlSize), 0, uint32(resultFlags)))) //nolint:gosec // a size, and flags
+		setPacketInfo(control[:controlSize], datagram.LocalAddress(&u.call.network.Table, from.Addr()), loopback)
+		sizeAt, err = m.header+nameSizeAt, errors.Join(err, u.call.Write(m.control, control[:controlSize]),
+			u.call.Write(m.header+controlSizeAt, halfWords(uint32(controlSize), 0, uint32(resultFlags)))) //nolint:gosec // a size, and flags
 	}
 	if err == nil && m.name != 0 {
-		err = c.writeAddress(m.name, sizeAt, formatAddress(c.family, from))
+		err = u.call.writeAddress(m.name, sizeAt, formatAddress(u.call.family, from))
 	}
 	return n, err
 }
