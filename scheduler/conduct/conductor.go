@@ -48,6 +48,7 @@ type conductor struct {
 	bad      []job.Rank     // ended with an error, in order of arrival
 	gone     []job.PodIndex // vanished on living nodes
 	goneWhy  string
+	blame    blame
 	noInput  string                         // why the job cannot get its standard input again
 	why      string                         // the message of an abort
 	alien    map[job.Rank]string            // ranks with an unsupported MPI, and what their pod reported

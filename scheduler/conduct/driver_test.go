@@ -217,6 +217,13 @@ func (w *world) perform(l *wleader, a Action) {
 		if n := w.reach(l.node, a.Node); n != nil {
 			w.drop(n, a)
 		}
+	case AskSilence:
+		w.ask(l, a.Ref, a.Node, a.Timeout, 1, 10, func(n *wnode) (d Done) {
+			if n.pods[a.Pod] == nil {
+				d.Failure = &apierror.Error{Code: apierror.NoSuch, Text: "no such pod"}
+			}
+			return d
+		})
 	case PullBarriers:
 		w.ask(l, a.Ref, a.Node, a.Timeout, 1, 10, func(n *wnode) Done { return w.pullBarriers(n, a) })
 	case BarrierAnswer:

@@ -15,7 +15,7 @@ import (
 // forgetEnds drops what was known of ends of ranks: a rollback undoes them.
 func (c *conductor) forgetEnds() {
 	c.exits, c.bad, c.gone, c.why, c.goneWhy, c.hold = map[job.Rank]job.Exit{}, nil, nil, "", "", 0
-	c.alien, c.silence.said = map[job.Rank]string{}, nil
+	c.alien, c.silence.said, c.blame = map[job.Rank]string{}, nil, blame{}
 	c.promotion.torn, c.overruns, c.findings, c.noInput = false, nil, nil, ""
 }
 
@@ -92,17 +92,25 @@ func (c *conductor) exited(x job.Exit) {
 	}
 }
 
-// podGone handles the report that a pod vanished on a living node.
-func (c *conductor) podGone(ev PodGone) {
+// podGone handles the report that a pod vanished on a living node, or is torn.
+func (c *conductor) podGone(ev PodGone, torn bool) {
 	if int(ev.Pod) >= len(c.j.Pods) || ev.Pod < 0 {
 		return
 	}
 	p := c.j.Pods[ev.Pod]
-	if p.Node != ev.Node || ev.Incarnation != 0 && ev.Incarnation != p.Built || c.mode == ending || slices.Contains(c.gone, ev.Pod) {
+	if p.Node != ev.Node || ev.Incarnation != 0 && ev.Incarnation != p.Built || c.mode == ending {
+		return
+	}
+	if len(c.blame.vanished) == 0 {
+		c.goneWhy = ev.Text
+	}
+	if !torn && !slices.Contains(c.blame.vanished, ev.Pod) {
+		c.blame.vanished = append(c.blame.vanished, ev.Pod)
+	}
+	if slices.Contains(c.gone, ev.Pod) {
 		return
 	}
 	c.gone = append(c.gone, ev.Pod)
-	c.goneWhy = ev.Text
 	c.holdOn()
 	switch c.mode {
 	case recovering:
@@ -125,7 +133,7 @@ func (c *conductor) rollCall(ev RollCall) {
 		case !missing:
 			c.absent[p] = c.l.now
 		case c.l.now >= since+c.l.cfg.Absence:
-			c.podGone(PodGone{Job: c.id, Pod: p, Node: ev.Node.Node, Incarnation: built, Text: "its supervisor is gone"})
+			c.podGone(PodGone{Job: c.id, Pod: p, Node: ev.Node.Node, Incarnation: built, Text: "its supervisor is gone"}, false)
 		}
 	}
 }
@@ -182,6 +190,11 @@ func (c *conductor) judge() {
 			}
 		}
 	}
+	if c.blame.awaitPods(c) {
+		c.hold = c.l.now + c.l.cfg.CrashHold
+		return
+	}
+	c.blame.dropConsequences(c)
 	c.verdict()
 }
 

@@ -76,7 +76,7 @@ func (l *Leader) Step(now time.Duration, ev Event) []Action {
 		}
 	case PodGone:
 		if c := l.jobs[ev.Job]; c != nil {
-			c.podGone(ev)
+			c.podGone(ev, false)
 		}
 	case RollCall:
 		for _, id := range l.ids {

@@ -95,7 +95,7 @@ func (c *conductor) afterSuspending(rec *recovery, pods []scheduler.OldPod, then
 // another node, whose recovery comes first and rolls them back in place.
 func (c *conductor) tornPod(ev PodReport) {
 	c.promotion.torn = true
-	c.podGone(PodGone{Job: c.id, Pod: ev.Pod, Node: ev.Node, Text: ev.Event.Text})
+	c.podGone(PodGone{Job: c.id, Pod: ev.Pod, Node: ev.Node, Text: ev.Event.Text}, true)
 }
 
 // countTear counts a loss caused by a torn pod, and returns the text for the user.

@@ -89,13 +89,14 @@ func (c *conductor) recover(adopted bool) {
 	c.replaceLost()
 }
 
-// replaceLost ends the old builds of the lost pods and begins the new ones, unless a pod still waits for a
-// node.
+// replaceLost ends the old builds of the lost pods. It begins the new ones, unless a pod still waits for a node.
 func (c *conductor) replaceLost() {
+	if c.mode != waiting || c.j.Spec.HasHostConnections() { // else their nodes end them, as they get no lease
+		c.killOld()
+	}
 	if c.mode == waiting {
 		return
 	}
-	c.killOld()
 	for _, lp := range c.rec.r.Lost {
 		if c.rec.r.Epoch == 0 {
 			c.stageEmpty(lp.Pod)
@@ -163,15 +164,22 @@ func (c *conductor) stopSurvivors(stopped func()) {
 	lost := r.r.LostPods()
 	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Lost = lost }
 	stop := c.recoveryPhase(podapi.OpStop, fill)
-	stop.limit += r.freeing // it ends the forks of a checkpoint under way
+	stop.limit += r.freeing   // it ends the forks of a checkpoint under way
+	var failed []job.PodIndex // in the hosts' network: their ranks have seen the loss
 	c.all(stop, c.survivors(), func(p job.PodIndex, rep *podapi.PhaseReply) {
 		r.books[p] = rep.BookSum
-		if len(rep.LostRanks) > 0 {
+		if len(rep.LostRanks) > 0 && c.j.Spec.InHostNetwork() && c.j.Spec.Script == nil {
+			failed = append(failed, p)
+		} else if len(rep.LostRanks) > 0 {
 			c.lose(p, false, "stop", &apierror.Error{Text: fmt.Sprintf("ranks %v are lost", rep.LostRanks)})
 		}
 	}, func(p job.PodIndex, f *apierror.Error) {
 		c.lose(p, false, "stop", f)
 	}, func() {
+		if len(failed) > 0 { // all at once: one by one, they would use up the attempts
+			c.redo(scheduler.Recover{Pods: failed, Why: scheduler.WhyRedo, Cause: "ranks on other nodes have ended since the checkpoint, and are rebuilt, too"})
+			return
+		}
 		r.stopped = c.l.now
 		r.ms["stop"] = ms(r.stopped - r.begun)
 		stopped()
@@ -209,7 +217,7 @@ func rollBackSurvivors(c *conductor) {
 // killOld kills former builds of lost pods on living nodes.
 func (c *conductor) killOld() {
 	for _, o := range c.rec.r.Old {
-		if !c.l.st.IsAlive(o.Place) || o.Place == c.where(o.Pod) {
+		if !c.l.st.IsAlive(o.Place) || o.Place == c.where(o.Pod) && c.mode != waiting {
 			continue // fenced with its node, or killed by stage
 		}
 		c.killPod(o, func(Done) { c.rec.killed[o] = true }).always = true
