@@ -7,14 +7,16 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // guard takes a duplicate of fd for p, if one is wanted. Precondition: mu is held.
 func (t *promotions) guard(p *promotion, fd int) (err error) {
-	if !t.guarding || p.guard >= 0 || t.hosted != nil && len(t.byCookie) > t.hosted.guardMost {
+	if !t.guarding || p.guard >= 0 {
 		return nil
+	}
+	if t.hosted != nil {
+		p.guardKey, err = t.hosted.guards.add(fd)
+		return err
 	}
 	if p.link, err = os.Readlink(fmt.Sprintf("/proc/self/fd/%d", fd)); err == nil {
 		p.guard, err = unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
@@ -39,6 +41,9 @@ func (s *Streams) Guard(on bool) error {
 	if t.guarding = on; on {
 		return nil
 	}
+	if t.hosted != nil {
+		return t.hosted.guards.dropAll()
+	}
 	var errs []error
 	for _, p := range t.byCookie {
 		errs = append(errs, t.drop(&p.guard))
@@ -46,9 +51,9 @@ func (s *Streams) Guard(on bool) error {
 	return errors.Join(errs...)
 }
 
-// guarded calls fn for every connection that has a guard.
+// guarded calls fn for every connection that has a guard, unless the pod is Hosted.
 func (t *promotions) guarded(fn func(cookie uint64, p *promotion)) {
-	if t == nil {
+	if t == nil || t.hosted != nil {
 		return
 	}
 	t.mu.Lock()
@@ -64,7 +69,9 @@ func (t *promotions) guarded(fn func(cookie uint64, p *promotion)) {
 // closed, or their processes have died. A connection that was only moved to another descriptor is
 // listed too; LetGo does it no harm.
 func (s *Streams) Closed() (cookies []uint64) {
-	s.promoted.onHost().locate()
+	if h := s.promoted.onHost(); h != nil {
+		return h.guards.listClosed()
+	}
 	s.promoted.guarded(func(cookie uint64, p *promotion) {
 		has := func(at Slot) bool {
 			link, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", at.PID, at.FD))
@@ -79,6 +86,9 @@ func (s *Streams) Closed() (cookies []uint64) {
 
 // LetGo drops the guards of connections that Closed has listed, so that the other ends see them end.
 func (s *Streams) LetGo(cookies []uint64) (err error) {
+	if h := s.promoted.onHost(); h != nil {
+		return h.guards.drop(cookies)
+	}
 	cookies = slices.Sorted(slices.Values(cookies))
 	s.promoted.guarded(func(cookie uint64, p *promotion) {
 		if _, listed := slices.BinarySearch(cookies, cookie); listed {
@@ -112,35 +122,7 @@ func (h *Hosted) wantsGuard() func(slots []Slot) bool {
 	}
 }
 
-// locate finds the descriptors of the connections that have got a guard since the last freeze. h may be nil.
-func (h *Hosted) locate() {
-	if h == nil {
-		return
-	}
-	wanted := map[string]*promotion{}
-	h.guarded(func(_ uint64, p *promotion) {
-		if p.slots == nil {
-			wanted[p.link] = p
-		}
-	})
-	if len(wanted) == 0 {
-		return
-	}
-	found := map[*promotion][]Slot{}
-	for _, pid := range h.processes() {
-		if !h.only(pid) {
-			continue
-		}
-		fds, _ := procfs.FDs(pid) // none: it has ended
-		for _, fd := range fds {
-			if link, err := os.Readlink(procfs.FDPath(pid, fd)); err == nil && wanted[link] != nil {
-				found[wanted[link]] = append(found[wanted[link]], Slot{PID: pid, FD: fd})
-			}
-		}
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for p, slots := range found {
-		p.slots = slots
-	}
+// isGuarded reports whether a connection has a guard.
+func (t *promotions) isGuarded(p *promotion) bool {
+	return p.guard >= 0 || t.hosted != nil && t.hosted.guards.has(p.guardKey)
 }

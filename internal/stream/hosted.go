@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"os"
 	"sync"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/stream/datagram"
 )
 
@@ -23,13 +23,12 @@ type Hosted struct {
 
 	cache *optionCache // see UseHistories
 
-	self      netip.Addr // of the pod
-	processes func() []int
-	buffers   hostBuffers
-	finder    kernel.TCPFinder
-	udp       *datagram.Relay
-	syn       uint32 // what the kernel counts as sent by a client that has only connected
-	guardMost int
+	self    netip.Addr // of the pod
+	buffers hostBuffers
+	finder  kernel.TCPFinder
+	syn     uint32 // what the kernel counts as sent by a client that has only connected
+	guards  *guardSet
+	udp     *datagram.Relay
 
 	host    netip.Addr        // for which self stands
 	dialed  map[flow]*dialing // by the real addresses
@@ -60,9 +59,9 @@ func (s *Streams) OnHost(self netip.Addr, hosts Hosts, processes func() []int, g
 	if err != nil {
 		return nil, nil, err
 	}
-	_, limit := freeFDs(os.Getpid())
 	h := &Hosted{
-		promotions: o.promoted, self: self, processes: processes, guardMost: limit / 4, sweepAt: sweepLeast,
+		promotions: o.promoted, self: self, sweepAt: sweepLeast,
+		guards:    &guardSet{processes: processes, wanted: guarded, store: fdstore.New(s.sys)},
 		portTable: newPortTable(self),
 		dialed:    map[flow]*dialing{}, flows: map[flow]bool{}, udp: datagram.New(s.sys, self),
 	}
@@ -191,12 +190,9 @@ func (h *Hosted) add(cookie uint64, p *promotion) {
 	if len(h.byCookie) >= h.sweepAt {
 		maps.DeleteFunc(h.byCookie, func(cookie uint64, p *promotion) bool {
 			found, err := h.lookUp(p.actual)
-			return p.guard < 0 && (errors.Is(err, unix.ENOENT) || err == nil && (found.Cookie != cookie || found.Ino == 0))
+			return errors.Is(err, unix.ENOENT) || err == nil && (found.Cookie != cookie || found.Ino == 0)
 		})
 		h.prune()
-	}
-	if old := h.byCookie[cookie]; old != nil { // its first attempt has failed
-		_ = h.drop(&old.guard) // a duplicate
 	}
 	h.byCookie[cookie], h.flows[flow{p.local, p.remote}] = p, true
 }

@@ -212,8 +212,8 @@ func (set *Set) installReplacements(ctx context.Context, transfers []*transfer, 
 	for _, x := range transfers {
 		r := x.replacement
 		sockets[x.tcp.Cookie], r.slots = r.fd(), x.promoted.slots
-		if x.promoted.guard >= 0 {
-			if err := errors.Join(h.drop(&x.promoted.guard), h.guard(r.promotion, r.fd())); err != nil {
+		if h.isGuarded(x.promoted) {
+			if err := errors.Join(h.guards.drop([]uint64{x.promoted.guardKey}), h.guard(r.promotion, r.fd())); err != nil {
 				return err
 			}
 		}

@@ -78,6 +78,8 @@ type promotion struct {
 	guard int    // duplicate of the socket; -1 for none
 	link  string // what /proc calls the guard
 	slots []Slot // where processes had it when they were last frozen
+
+	guardKey uint64 // of a Hosted pod, in place of guard and link: its key in the guardSet
 }
 
 // Over returns Streams that can promote connections.
@@ -236,10 +238,13 @@ func (t *promotions) follow(set *Set) error {
 	wanted := t.hosted.wantsGuard()
 	for cookie, p := range t.byCookie {
 		if e := set.byCookie[cookie]; e != nil {
-			if t.guarding && p.guard < 0 && wanted(p.slots) {
+			if t.guarding && !t.isGuarded(p) && wanted(p.slots) {
 				errs = append(errs, t.guard(p, e.fd()), set.files.Trim())
 			}
 		} else if p.guard < 0 && !p.queued {
+			if t.hosted != nil {
+				t.hosted.guards.noteMissing(p.guardKey)
+			}
 			errs = append(errs, t.drop(&p.place))
 			delete(t.byCookie, cookie)
 		}
@@ -267,6 +272,9 @@ func (t *promotions) giveUp() error {
 	defer t.mu.Unlock()
 	clear(t.rests) // pods may be on other hosts from here on
 	var errs []error
+	if t.hosted != nil {
+		errs = append(errs, t.hosted.guards.dropAll())
+	}
 	for _, p := range t.byCookie {
 		errs = append(errs, t.drop(&p.place), t.drop(&p.guard))
 	}

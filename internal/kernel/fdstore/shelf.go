@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -15,8 +17,8 @@ import (
 // shelf is a thread that holds files in a descriptor table of its own. They travel through a socket pair.
 type shelf struct {
 	tid          int
-	ours, theirs int // ends of the pair, each in its table
-	taken        int // places; guarded by Store.mu
+	ours, theirs int          // ends of the pair, each in its table
+	taken        atomic.Int64 // places; rises only under Store.mu
 
 	mu    sync.Mutex  // one request at a time
 	calls chan func() // nil when closed
@@ -27,15 +29,16 @@ type shelf struct {
 func (s *Store) shelfFor(n int) (*shelf, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if last := len(s.shelves) - 1; last < 0 || s.shelves[last].taken+n > s.limit-s.limit/4 {
+	i := slices.IndexFunc(s.shelves, func(sh *shelf) bool { return int(sh.taken.Load())+n <= s.limit-s.limit/4 })
+	if i < 0 {
 		sh, err := newShelf()
 		if err != nil {
 			return nil, fmt.Errorf("start a thread that holds open files: %w", err)
 		}
-		s.shelves = append(s.shelves, sh)
+		i, s.shelves = len(s.shelves), append(s.shelves, sh)
 	}
-	sh := s.shelves[len(s.shelves)-1]
-	sh.taken += n
+	sh := s.shelves[i]
+	sh.taken.Add(int64(n))
 	return sh, nil
 }
 
@@ -119,6 +122,7 @@ func (sh *shelf) drop(num int) error {
 	if sh.calls == nil {
 		return nil
 	}
+	defer sh.taken.Add(-1)
 	return sh.there(func() error { return unix.Close(num) })
 }
 
