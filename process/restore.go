@@ -77,6 +77,7 @@ func Restore(ctx context.Context, f *proc.Frozen, want *image.Process) (left []L
 // have been notified since the epoch, and would otherwise wait for the notification in vain.
 func stop(f *proc.Frozen, by unix.Signal) error {
 	f.LeaveStopped, f.StopBy = by != 0, by
+	proc.ForgetStop(f.Threads)
 	if f.GroupStop == 0 {
 		return nil
 	}

@@ -33,13 +33,13 @@ type Interception func() (filter []unix.SockFilter, attach func(pid int) error)
 
 // Serve is the main loop of an init. It calls complete, which finishes the namespaces, and reports
 // readiness through the socket sock. Then it starts processes on request, reaps all that end, and
-// returns nil when the Client is gone.
+// returns nil when the Client is gone. The processes outlive the Client, stopped, by the time that complete returns.
 //
 // Precondition: the process is pid 1 of its pid namespace, /proc is its own
 // after complete, and no other goroutine waits for children.
 //
 // Expected errors: not pid 1; those of complete, which are also sent to the Client.
-func Serve(ctx context.Context, sock int, complete func() error, handle Handler, next Reaper, intercept Interception) error {
+func Serve(ctx context.Context, sock int, complete func() (linger time.Duration, err error), handle Handler, next Reaper, intercept Interception) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if os.Getpid() != 1 {
@@ -50,8 +50,12 @@ func Serve(ctx context.Context, sock int, complete func() error, handle Handler,
 	runtime.GOMAXPROCS(max(minProcs, runtime.GOMAXPROCS(0))) // also ends automatic changes, which stop the world
 	warmUp()
 	defer runtime.KeepAlive(make([]byte, heapBallast))
-	if err := complete(); err != nil {
+	linger, err := complete()
+	if err != nil {
 		return errors.Join(err, send(sock, failure(err)))
+	}
+	if linger > 0 {
+		defer lingerAfterClient(sock, linger)()
 	}
 	children := make(chan os.Signal, 16)
 	signal.Notify(children, unix.SIGCHLD)

@@ -287,14 +287,18 @@ func (f *Frozen) Thaw(ctx context.Context) error {
 // stopAgain resends a SIGSTOP that an injection has taken, before any thread is released. Otherwise the
 // process would run for a moment, although its sender counts on the stop, as a lease does.
 func (f *Frozen) stopAgain() error {
-	taken := false
-	for _, th := range f.Threads {
-		taken, th.sigstop = taken || th.sigstop, false
-	}
-	if !taken {
+	if !ForgetStop(f.Threads) {
 		return nil
 	}
 	return f.signal("stop again", unix.SIGSTOP)
+}
+
+// ForgetStop keeps Thaw from resending a SIGSTOP that an injection has taken, and reports whether there was one.
+func ForgetStop(threads []*Thread) (taken bool) {
+	for _, th := range threads {
+		taken, th.sigstop = taken || th.sigstop, false
+	}
+	return taken
 }
 
 // signal sends sig to the process. It is no error if the process has ended.

@@ -3,10 +3,14 @@ package node
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/wait"
 )
 
@@ -85,4 +89,20 @@ func awaitGone(ctx context.Context, procs []process) error {
 		}
 	}
 	return nil
+}
+
+// endLingering ends a pod-init that has outlived its supervisor, after podapi.Linger.
+func (p *localPod) endLingering(ctx context.Context) error {
+	var init process
+	text, _ := os.Readlink(filepath.Join(p.dir, podapi.InitLink)) // else the pod does not linger
+	_, _ = fmt.Sscan(text, &init.pid, &init.start)                // likewise
+	if owner, err := ownerOf(p.dir); err != nil || !slices.Contains(processesOf(owner, init.pid), init) {
+		return nil //nolint:nilerr // the pod has been removed
+	}
+	linger, cancel := context.WithTimeout(ctx, podapi.Linger)
+	defer cancel()
+	if awaitGone(linger, []process{init}) != nil {
+		init.kill()
+	}
+	return awaitGone(ctx, []process{init})
 }

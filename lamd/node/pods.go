@@ -465,6 +465,8 @@ func (m *pods) endProcesses(ctx context.Context, p *localPod) error {
 		}
 		if !supervisorGone(err) {
 			m.log.Warn().Err(err).Uint64("job", uint64(p.id.Job)).Msg("supervisor does not end its pod; killing both")
+		} else if err := p.endLingering(ctx); err != nil {
+			return err
 		}
 		for _, q := range procs {
 			q.kill()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"syscall"
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/kernel/devices"
@@ -25,6 +26,9 @@ func (s *supervisor) tellStarted(r job.Rank) {
 
 // tellEnd ends the output of an ended rank, records its exit and reports it.
 func (s *supervisor) tellEnd(exit job.Exit) {
+	if exit.Signal == int(syscall.SIGKILL) { // the pod is lost
+		s.lifelines.Announce(context.Background())
+	}
 	if err := s.stdio.End(exit.Rank); err != nil {
 		s.log.Error().Err(err).Msg("last output of a rank")
 	}

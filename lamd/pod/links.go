@@ -40,12 +40,12 @@ type podLink interface {
 func makeLink(s *supervisor, self job.PodAddress, out *os.File) (err error) {
 	spec := &s.spec
 	carry := frames.Config{Job: spec.Job, Pod: s.dir, Lamd: filepath.Dir(s.lamdSocket()), Log: s.log}
-	own := network.NewLink(self, spec.Book, spec.LinkReady || spec.Spec.InHostNetwork(), carry, out)
+	own := network.NewLink(self, spec.Book, spec.LinkReady, carry, out)
 	own.Aliases = spec.HostLinks
-	s.link, s.watch = own, network.NewWatch(own, func(silence podapi.Silence) {
-		s.events.Add(podapi.Event{Kind: record.Silent, Silence: &silence})
-	}, s.log)
+	tell := func(silence podapi.Silence) { s.events.Add(podapi.Event{Kind: record.Silent, Silence: &silence}) }
+	holds := func() *launch.Holds { return s.procs.Holds }
 	if !spec.Spec.InHostNetwork() {
+		s.link, s.watch, s.lifelines = own, network.NewWatch(own, tell, s.log), newLifelines(self.Pod, own, holds, s.log)
 		s.sockets, err = sockets.NewServer(nil)
 		return err
 	}
@@ -57,14 +57,17 @@ func makeLink(s *supervisor, self job.PodAddress, out *os.File) (err error) {
 		Self: self, Book: spec.Book, Carry: carry, Servers: servers, Private: remote.Port, First: spec.Incarnation == 1 || spec.StartsAgain,
 		Hosts: spec.Spec.FirstHosts, Named: len(spec.Spec.Hostnames) > 0, Guards: guards(&spec.Spec), Warn: func(text string) { s.events.Warn(text) }, Log: s.log,
 	})
-	s.link, s.suffix = s.onHost, s.onHost.ForInit().Suffix
+	s.lifelines = newLifelines(self.Pod, s.onHost, holds, s.log)
+	s.link = hostLink{podLink: s.onHost, lifelines: s.lifelines, rebuilt: spec.Restore}
+	s.watch = network.NewHostWatch(self, s.onHost.Book, s.lifelines, tell, s.log)
+	s.suffix = s.onHost.ForInit().Suffix
 	s.sockets, err = sockets.NewServer(s.onHost)
 	return err
 }
 
 // guards reports whether a job in the hosts' network can recover from the death of one process, which guards then hide.
 func guards(spec *job.Spec) bool {
-	return spec.InHostNetwork() && spec.Script == nil && spec.OnFailure != job.OnFailureAbort
+	return spec.InHostNetwork() && spec.Script == nil && spec.Launcher != job.LauncherNone && spec.OnFailure != job.OnFailureAbort
 }
 
 // redirectsOf returns launch.Config.Redirects.

@@ -125,6 +125,11 @@ func (s *supervisor) stopStill(ctx context.Context, q podapi.PhaseRequest) (poda
 		return r, err
 	}
 	s.left.Store(slices.Contains(q.Lost, s.spec.Placement.Pod))
+	if s.left.Load() {
+		s.lifelines.Close()
+	} else if err := s.lifelines.Dismiss(q.Lost, func() error { return s.procs.Holds.Drop(ctx, launch.ByPeer) }); err != nil {
+		return r, err
+	}
 	r.BookSum = podapi.BookSum(s.link.Book(), q.Lost)
 	return r, s.stopWrites(ctx)
 }

@@ -344,6 +344,9 @@ func (s *supervisor) stop(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 		return r, errors.Join(err, s.procs.Holds.Again(ctx))
 	}
 	s.standStill()
+	if err := s.lifelines.Dismiss(q.Lost, func() error { return s.procs.Holds.DropFrozen(ctx, launch.ByPeer) }); err != nil {
+		return r, err
+	}
 	r.LostRanks = append(r.LostRanks, s.endedSince()...)
 	r.BookSum = podapi.BookSum(s.link.Book(), q.Lost)
 	return r, s.stopWrites(ctx)

@@ -27,6 +27,7 @@ import (
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/lifeline"
 	"github.com/lampause/lampause/lamd/pod/consent"
 	"github.com/lampause/lampause/lamd/pod/engine"
 	"github.com/lampause/lampause/lamd/pod/fabric"
@@ -68,6 +69,7 @@ type supervisor struct {
 	scratch    *scratch.Tracker
 	shield     *network.Shield
 	watch      *network.Watch
+	lifelines  *lifeline.Set
 
 	sockets *sockets.Server
 	onHost  *hostnet.Network // the link of a pod without a network namespace; else nil
@@ -371,6 +373,9 @@ func (s *supervisor) endPod() error {
 		s.log.Warn().Err(err).Msg("link not taken down")
 	}
 	s.stopWriting()
+	if !s.lease.Overdue() { // else the pod must end at once
+		s.lifelines.Announce(context.Background())
+	}
 	if err := s.procs.Kill(s.engine.Close); err != nil {
 		return err
 	}

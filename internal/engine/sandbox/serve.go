@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -36,6 +37,8 @@ type Spec struct {
 	Confine bool
 	// Lasting keeps init alive after a SIGTERM to every process, so that the programs can handle theirs.
 	Lasting bool
+	// Linger is how long the processes stay, stopped, after the caller of Launch has ended.
+	Linger time.Duration
 }
 
 // Host makes a sandbox a machine of its own, with a host name, /dev/shm, /dev/pts and /etc/hosts.
@@ -58,7 +61,7 @@ func Serve(ctx context.Context) error {
 	var files witness.Witness
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
-	setUp := func() error {
+	setUp := func() (time.Duration, error) {
 		var s Spec
 		err := s.complete()
 		files.Masked = s.Masked
@@ -74,7 +77,7 @@ func Serve(ctx context.Context) error {
 		if !s.Lasting {
 			context.AfterFunc(ctx, end)
 		}
-		return err
+		return s.Linger, err
 	}
 	if err := pid1.Serve(life, socketFD, setUp, files.Handle, files.Reap, files.Interception); err != nil {
 		return fmt.Errorf("init: %w", err)

@@ -20,6 +20,7 @@ const (
 	ByLease Holder = "lease"
 	ByUser  Holder = "user"
 	ByEnd   Holder = "end"
+	ByPeer  Holder = "peer" // another pod has died, and the ranks must not see their connections end
 )
 
 // Holds stops the ranks for as long as there is a Holder.
@@ -91,7 +92,7 @@ func (h *Holds) add(who Holder) {
 }
 
 // Lift lets the ranks go on although they are held, for an operation that
-// freezes them in its own way; Again stops them afterwards.
+// freezes them in its own way; Again stops them afterwards. Ranks that are held ByPeer stay stopped.
 //
 // Expected errors: ErrUnleased; those of pod-init.
 func (h *Holds) Lift(ctx context.Context) error {
@@ -100,10 +101,26 @@ func (h *Holds) Lift(ctx context.Context) error {
 	if h.unleased() {
 		return ErrUnleased
 	}
-	if len(h.set) == 0 {
+	if len(h.set) == 0 || h.set[ByPeer] {
 		return nil
 	}
 	return h.send(ctx, unix.SIGCONT)
+}
+
+// DropFrozen is Drop and Lift for ranks that are frozen for a rollback. The rollback discards their SIGCONT, so that
+// they notice nothing.
+func (h *Holds) DropFrozen(ctx context.Context, who Holder) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.set[who] {
+		return nil
+	}
+	if err := h.send(ctx, unix.SIGCONT); err != nil {
+		return err
+	}
+	delete(h.set, who)
+	h.lately = h.unleased() // then no signal was sent
+	return nil
 }
 
 // Continuing calls f, which continues ranks in its own way, unless their lease has run out.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -15,8 +16,10 @@ import (
 
 	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/netcall"
 	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/internal/podapi"
 )
 
 // initArgs are the arguments of the program that make it pod-init.
@@ -38,7 +41,7 @@ func RunInit(ctx context.Context, log zerolog.Logger) error {
 }
 
 // startInit starts pod-init in new namespaces and returns when they are set up. pod-init is killed
-// when ctx ends, and by the kernel when this process ends.
+// when ctx ends, and ends with this process.
 func (p *Processes) startInit(ctx context.Context) (*sandbox.Sandbox, error) {
 	log, err := os.OpenFile(p.cfg.LogPath, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -61,18 +64,41 @@ func (p *Processes) startInit(ctx context.Context) (*sandbox.Sandbox, error) {
 	cmd.Dir = "/"
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL, Setsid: true}
+	var linger time.Duration
+	if len(p.cfg.Spec.HostAddresses) > 1 { // pod-init ends by itself, but may have been stopped
+		linger, cmd.SysProcAttr.Pdeathsig = podapi.Linger, unix.SIGCONT
+	}
 	var masked []string
 	if s := p.cfg.Spec.Script; s != nil {
 		masked = s.Masked
 	}
 	init, err := sandbox.Launch(ctx, sandbox.Config{
-		Spec: sandbox.Spec{Host: host, Binds: []sandbox.Bind{{Source: p.cfg.TmpDir, Target: podTmp}}, Covers: p.covers(), Masked: masked, Home: homeIn(p.cfg.Spec.Env), Confine: true},
-		Cmd:  cmd, Owner: new(sandbox.Owner(p.cfg.Owner)), Exits: p.exits, KillLimit: initGone, Calls: p.cfg.Calls,
+		Spec: sandbox.Spec{
+			Host: host, Binds: []sandbox.Bind{{Source: p.cfg.TmpDir, Target: podTmp}}, Covers: p.covers(), Masked: masked, Home: homeIn(p.cfg.Spec.Env), Confine: true,
+			Linger: linger,
+		},
+		Cmd: cmd, Owner: new(sandbox.Owner(p.cfg.Owner)), Exits: p.exits, KillLimit: initGone, Calls: p.cfg.Calls,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("pod-init did not start: %w (see %s)", err, log.Name())
 	}
+	if linger > 0 {
+		if err := recordInit(filepath.Dir(p.cfg.LogPath), init.PID()); err != nil {
+			return nil, errors.Join(fmt.Errorf("record the pid of pod-init: %w", err), init.Kill(nil))
+		}
+	}
 	return init, nil
+}
+
+// recordInit makes podapi.InitLink.
+func recordInit(dir string, pid int) error {
+	st, err := procfs.ReadStat(pid)
+	if err != nil {
+		return err
+	}
+	link := filepath.Join(dir, podapi.InitLink)
+	_ = os.Remove(link) // of an earlier attempt, if there was one
+	return os.Symlink(fmt.Sprint(pid, st.StartTicks), link)
 }
 
 func (p *Processes) covers() (all []sandbox.Bind) {

@@ -5,31 +5,14 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/lifeline"
 )
 
 // Which pods a pod probes, and when a path counts as silent.
 const (
-	patience  = 4  // turns in a row without an answer until a path is silent
-	allUpTo   = 16 // up to this many pods in a job, each probes all others
-	maxDoubts = 4  // unanswered paths that are probed at every turn
+	patience  = 4 // turns in a row without an answer until a path is silent
+	maxDoubts = 4 // unanswered paths that are probed at every turn
 )
-
-// near returns the pods that pod self of n probes, the next pod first: all others in a small job,
-// else those at distances 1, 2, 4 and so on. So every pod is probed by several, a job of 1,000 pods
-// has 10,000 paths to watch instead of a million, and a host or rack that is cut off from the others
-// is detected.
-func near(self job.PodIndex, n int) []job.PodIndex {
-	var out []job.PodIndex
-	for d := 1; d < n; {
-		out = append(out, job.PodIndex((int(self)+d)%n))
-		if n > allUpTo {
-			d *= 2
-		} else {
-			d++
-		}
-	}
-	return out
-}
 
 // path is what is known about the connectivity to another pod and back.
 type path struct {
@@ -48,7 +31,7 @@ type paths struct {
 }
 
 func newPaths(self job.PodIndex, n int) *paths {
-	p := &paths{near: near(self, n), known: map[job.PodIndex]*path{}}
+	p := &paths{near: lifeline.Near(self, n), known: map[job.PodIndex]*path{}}
 	for _, o := range p.near {
 		p.known[o] = &path{}
 	}

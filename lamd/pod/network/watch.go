@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/lifeline"
 	"github.com/lampause/lampause/lamd/nodelink"
 )
 
@@ -33,9 +34,11 @@ const (
 // are frozen or occupy all processors, and the answers are queued until the Watch is scheduled. So
 // silence means that nothing gets through.
 type Watch struct {
-	link *Link
-	tell func(podapi.Silence)
-	log  zerolog.Logger
+	place func() (self job.PodAddress, book []job.PodAddress, version int) // as Link.place
+	open  func() (prober, error)                                           // nil for a pod without a link
+	cure  func() string
+	tell  func(podapi.Silence)
+	log   zerolog.Logger
 
 	mu    sync.Mutex // guards below
 	now   podapi.Silence
@@ -46,34 +49,62 @@ type Watch struct {
 // NewWatch returns a watch over the paths of a link. It calls tell whenever the set of silent pods
 // changes.
 func NewWatch(l *Link, tell func(podapi.Silence), log zerolog.Logger) *Watch {
-	return &Watch{link: l, tell: tell, log: log, next: make(chan struct{})}
+	w := &Watch{place: l.place, cure: nodelink.Cure, tell: tell, log: log, next: make(chan struct{})}
+	if !l.ready {
+		w.open = func() (prober, error) { return newPinger() }
+	}
+	return w
+}
+
+// NewHostWatch is NewWatch for a pod in the hosts' network.
+func NewHostWatch(self job.PodAddress, book func() []job.PodAddress, lines *lifeline.Set, tell func(podapi.Silence), log zerolog.Logger) *Watch {
+	var last []job.PodAddress
+	version := 0
+	return &Watch{
+		place: func() (job.PodAddress, []job.PodAddress, int) {
+			if now := book(); !slices.EqualFunc(now, last, func(a, b job.PodAddress) bool { return a.MAC == b.MAC }) {
+				last, version = now, version+1
+			}
+			return self, last, version
+		},
+		open: func() (prober, error) { return lifeline.NewProber(lines), nil },
+		cure: func() string { return "open all TCP ports between them (firewall?)" },
+		tell: tell, log: log, next: make(chan struct{}),
+	}
+}
+
+// prober is a pinger, or a lifeline.Prober.
+type prober interface {
+	Ping(pod netip.Addr) error
+	Heard() map[netip.Addr]bool
+	Close()
 }
 
 // Run watches until ctx ends. A pod without a link or without others, or one that may
 // not ping, is not watched.
 func (w *Watch) Run(ctx context.Context) error {
-	self, book, _ := w.link.place()
+	self, book, _ := w.place()
 	before := book
-	if w.link.ready || len(book) < 2 {
+	if w.open == nil || len(book) < 2 {
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	p, err := newPinger()
+	p, err := w.open()
 	if err != nil {
 		w.log.Warn().Err(err).Msg("the network between the pods is not watched")
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	defer p.close()
+	defer p.Close()
 	version := -1
 	var paths *paths
 	for {
 		var now int
-		if _, book, now = w.link.place(); now != version { // new, moved, cut or connected
+		if _, book, now = w.place(); now != version { // new, moved, cut or connected
 			next := newPaths(self.Pod, len(book))
 			next.inherit(paths, func(o job.PodIndex) bool { return macOf(before, o) == macOf(book, o) })
 			version, paths, before = now, next, book
-			p.forget()
+			p.Heard() // drops the answers that have come
 		}
 		wait := calm
 		if now > 0 {
@@ -101,25 +132,25 @@ func macOf(book []job.PodAddress, o job.PodIndex) string {
 }
 
 // turn probes once, and reports what has changed.
-func (w *Watch) turn(p *pinger, paths *paths, book []job.PodAddress) {
+func (w *Watch) turn(p prober, paths *paths, book []job.PodAddress) {
 	of := func(o job.PodIndex) netip.Addr {
 		i := slices.IndexFunc(book, func(a job.PodAddress) bool { return a.Pod == o })
 		return book[max(i, 0)].IP
 	}
-	heard, answered := p.heard(), map[job.PodIndex]bool{}
+	heard, answered := p.Heard(), map[job.PodIndex]bool{}
 	for _, a := range book {
 		if heard[a.IP] {
 			answered[a.Pod] = true
 		}
 	}
 	for _, o := range paths.turn(answered) {
-		if err := p.ping(of(o)); err != nil {
+		if err := p.Ping(of(o)); err != nil {
 			paths.notAsked(o)
 		}
 	}
 	var s podapi.Silence
 	if s.Pods, s.Never = paths.silent(); len(s.Pods) > 0 {
-		s.Cure = nodelink.Cure()
+		s.Cure = w.cure()
 	}
 	w.mu.Lock()
 	news := !slices.Equal(s.Pods, w.now.Pods)
@@ -184,7 +215,8 @@ func newPinger() (*pinger, error) {
 	return &pinger{fd: fd}, nil
 }
 
-func (p *pinger) close() { _ = unix.Close(p.fd) }
+// Close closes the socket.
+func (p *pinger) Close() { _ = unix.Close(p.fd) }
 
 // Types of ICMP messages, and the identifier that tells our answers from those to a
 // program of the job ("LM").
@@ -194,10 +226,10 @@ const (
 	icmpID    = 0x4c4d
 )
 
-// ping asks for an answer from a.
+// Ping asks for an answer from a.
 //
 // Expected errors: those of the kernel, such as ENETUNREACH while the link is down.
-func (p *pinger) ping(a netip.Addr) error {
+func (p *pinger) Ping(a netip.Addr) error {
 	p.seq++
 	b := make([]byte, 8, 16)
 	b[0] = icmpEcho
@@ -218,8 +250,8 @@ func checksum(b []byte) uint16 {
 	return ^uint16(sum + sum>>16)
 }
 
-// heard returns the addresses that have answered since the last call. It does not wait.
-func (p *pinger) heard() map[netip.Addr]bool {
+// Heard returns the addresses that have answered since the last call. It does not wait.
+func (p *pinger) Heard() map[netip.Addr]bool {
 	out := map[netip.Addr]bool{}
 	for buf := make([]byte, 256); ; {
 		n, from, err := unix.Recvfrom(p.fd, buf, 0)
@@ -235,6 +267,3 @@ func (p *pinger) heard() map[netip.Addr]bool {
 		}
 	}
 }
-
-// forget drops the answers that have come.
-func (p *pinger) forget() { p.heard() }

@@ -1,0 +1,55 @@
+package pod
+
+import (
+	"context"
+	"errors"
+
+	"github.com/rs/zerolog"
+
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/lifeline"
+	"github.com/lampause/lampause/lamd/pod/launch"
+)
+
+// newLifelines returns the lifelines of a pod. Only a hostLink connects them.
+func newLifelines(pod job.PodIndex, link podLink, holds func() *launch.Holds, log zerolog.Logger) *lifeline.Set {
+	report := func(err error) {
+		if err != nil && !errors.Is(err, launch.ErrGone) {
+			log.Warn().Err(err).Msg("ranks got no signal after the end of another pod")
+		}
+	}
+	return lifeline.New(lifeline.Config{
+		Pod: pod, Join: link.Join, Log: log,
+		Stop:     func() { report(holds().Take(context.Background(), launch.ByPeer)) },
+		Continue: func() { report(holds().Drop(context.Background(), launch.ByPeer)) },
+	})
+}
+
+// hostLink is a link in the hosts' network, whose lifelines follow its address book.
+type hostLink struct {
+	podLink
+	lifelines *lifeline.Set
+	rebuilt   bool // the other pods learn of this one only when it is restored
+}
+
+// Connect implements podLink.
+func (l hostLink) Connect(name string) error {
+	if err := l.podLink.Connect(name); err != nil || name == "" || l.rebuilt {
+		return err
+	}
+	return l.lifelines.Follow(l.Book())
+}
+
+// Move implements podLink.
+func (l hostLink) Move(book []job.PodAddress) error {
+	if err := l.podLink.Move(book); err != nil {
+		return err
+	}
+	return l.lifelines.Follow(l.Book())
+}
+
+// Run implements podLink. ctx ends as soon as pod-init has, and the other pods are told at once.
+func (l hostLink) Run(ctx context.Context) error {
+	context.AfterFunc(ctx, func() { l.lifelines.Announce(context.WithoutCancel(ctx)) })
+	return l.podLink.Run(ctx)
+}
