@@ -12,7 +12,7 @@ import (
 )
 
 // networkParts measure the default network between nodes. The part "hostnet" is all of them.
-const networkParts = "steps connects widestall"
+const networkParts = "steps connects quiet widestall"
 
 // SwitchRelease is the commit of the last release in which the switch was the default.
 const SwitchRelease = "2683f688"

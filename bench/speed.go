@@ -68,6 +68,7 @@ func (s *speed) parts() map[string]speedPart {
 		"tap":       {run: s.tap, once: true},
 		"steps":     {run: networkPart{s}.steps, once: true},
 		"connects":  {run: networkPart{s}.connects, once: true},
+		"quiet":     {run: networkPart{s}.quiet, once: true},
 		"widestall": {run: networkPart{s}.wideStall, once: true},
 		"inplace":   {run: s.inPlace, memory: 3, disk: 2},
 		"srun":      {run: s.srun, once: true, most: 1500, memory: 3},

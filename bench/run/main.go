@@ -54,7 +54,7 @@ func run() int {
 	flag.IntVar(&s.MB, "mb", 500, "memory of all ranks together for stall and recovery, MB")
 	flag.StringVar(&kernels, "kernels", bench.DefaultKernels, "NAS kernels that are compared")
 	flag.StringVar(&parts, "parts", "", "what to measure, of: "+bench.AllParts+" "+bench.FabricPart+" speed, which is "+bench.SpeedParts+
-		"; full, which is durable "+bench.FullParts+"; hostnet, which is steps connects widestall; resumed; "+bench.LAMMPSPart+" (default: all but the last two)")
+		"; full, which is durable "+bench.FullParts+"; hostnet, which is steps connects quiet widestall; resumed; "+bench.LAMMPSPart+" (default: all but the last two)")
 	flag.StringVar(&format, "o", bench.Table, "what to print: table, md or json")
 	flag.StringVar(&out, "json", "", "write the figures to this file")
 	flag.Parse()
