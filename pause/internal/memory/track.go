@@ -122,7 +122,7 @@ func (q *space) scan(im *image.Process, mark bool) (*scanned, error) {
 
 // findPages returns the pages that only the process has. All count as written unless a userfaultfd protects them.
 func (q *space) findPages(pm *os.File, private []kernel.Range, im *image.Process) (*scanned, error) {
-	found, err := q.scanPages(pm, bulk.Ranges(im.Maps))
+	found, err := q.scanPages(pm, im.Maps)
 	if errors.Is(err, kernel.ErrNotSupported) {
 		return q.readPages(pm, private, placement.MayBeHuge(im))
 	}
@@ -162,29 +162,41 @@ func (q *space) pagemap() (*os.File, error) {
 // scanPages finds the pages that only the process has. It asks for swapped pages, too: while the kernel
 // moves a page, to make room for huge ones, the page counts as swapped and not as present, and would
 // otherwise be missed.
-func (q *space) scanPages(pm *os.File, anonymous []kernel.Range) ([]kernel.PageRegion, error) {
+func (q *space) scanPages(pm *os.File, maps []image.Mapping) ([]kernel.PageRegion, error) {
 	const categories = kernel.PageIsWritten | kernel.PageIsPresent | kernel.PageIsWPAllowed | kernel.PageIsHuge
-	found, err := q.scanParts(pm, anonymous, categories|kernel.PageIsGuard)
+	found, err := q.scanParts(pm, maps, categories|kernel.PageIsGuard)
 	if !errors.Is(err, unix.EINVAL) {
 		return found, err
 	}
-	if found, err = q.scanParts(pm, anonymous, categories); err != nil {
+	if found, err = q.scanParts(pm, maps, categories); err != nil {
 		return nil, err
 	}
 	return q.markGuards(found)
 }
 
-// scanParts scans the address space. Within the ascending ranges of anonymous memory it does not ask which pages
-// are a file's: for that the kernel looks up every page, instead of reading page tables alone.
-func (q *space) scanParts(pm *os.File, anonymous []kernel.Range, categories uint64) (found []kernel.PageRegion, _ error) {
-	scan := kernel.Scan{AnyOf: kernel.PageIsPresent | kernel.PageIsSwapped, Return: categories}
-	upTo := func(end, without uint64) error {
-		scan.Start, scan.End, scan.Mask, scan.Inverted = scan.End, end, without, without
-		part, err := q.Tracer.Sys().PagemapScan(pm, q.PID, scan)
-		found = append(found, part...)
-		return err
+// scanParts scans the address space, except for shared mappings: a rank has one for each rank of its node. Within the bulk
+// it does not ask which pages are a file's: for that the kernel looks up every page, instead of reading page tables alone.
+func (q *space) scanParts(pm *os.File, maps []image.Mapping, categories uint64) (found []kernel.PageRegion, _ error) {
+	var shared []kernel.Range
+	for i := range maps {
+		if m := &maps[i]; m.Shared {
+			shared = append(shared, kernel.Range{Start: m.Start, End: m.End})
+		}
 	}
-	for _, r := range anonymous {
+	shared, start := kernel.Joined(shared), uint64(0)
+	upTo := func(end, without uint64) error {
+		for _, r := range kernel.Subtract([]kernel.Range{{Start: start, End: end}}, shared) {
+			part, err := q.Tracer.Sys().PagemapScan(pm, q.PID, kernel.Scan{
+				Start: r.Start, End: r.End, Mask: without, Inverted: without, AnyOf: kernel.PageIsPresent | kernel.PageIsSwapped, Return: categories,
+			})
+			if found = append(found, part...); err != nil {
+				return err
+			}
+		}
+		start = end
+		return nil
+	}
+	for _, r := range bulk.Ranges(maps) {
 		if err := upTo(r.Start, kernel.PageIsFile|kernel.PageIsPFNZero); err != nil {
 			return nil, err
 		}
