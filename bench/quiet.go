@@ -41,6 +41,9 @@ func (p networkPart) quiet(ctx context.Context, _ int) error {
 					}
 				}
 				n, err := callsOfCheckpoint(ctx, j)
+				if err == nil {
+					err = j.settle(ctx)
+				}
 				if err != nil {
 					return err
 				}
@@ -64,9 +67,6 @@ func (p networkPart) quiet(ctx context.Context, _ int) error {
 }
 
 func callsOfCheckpoint(ctx context.Context, j *churning) (uint64, error) {
-	if err := j.settle(ctx); err != nil {
-		return 0, err
-	}
 	held, err := local.Find(ctx, j.dirs())
 	if err != nil {
 		return 0, err

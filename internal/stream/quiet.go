@@ -13,7 +13,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/internal/kernel/sockhistory"
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
@@ -21,7 +21,7 @@ import (
 // connections, as read from one of them; the socket diagnostics give the counters. An end that either leaves in doubt is
 // read like one of any other pod. Only one Scan or Release uses it at a time.
 type optionCache struct {
-	fetch    func(ctx context.Context, inodes []uint64) ([]netcall.History, error)
+	fetch    func(ctx context.Context, inodes []uint64) ([]sockhistory.History, error)
 	seed     maphash.Seed
 	restored map[uint64]bool        // cookies of the sockets of the last restore
 	classes  map[classKey]*endClass // of the last Scan
@@ -29,7 +29,7 @@ type optionCache struct {
 
 // classKey is all that the options of a connection depend on, apart from its ownOptions.
 type classKey struct {
-	history     netcall.History
+	history     sockhistory.History
 	origin      uint64 // 0 if a process has made it; else a digest of the restored options, or its cookie
 	ours        uint64 // digest of the options that the supervisor has set
 	family, tos int
@@ -58,7 +58,7 @@ type classified struct {
 }
 
 // UseHistories tells the pod how to learn the histories of all sockets of its frozen processes. It precedes Scan and Restore.
-func (h *Hosted) UseHistories(fetch func(ctx context.Context, inodes []uint64) ([]netcall.History, error)) {
+func (h *Hosted) UseHistories(fetch func(ctx context.Context, inodes []uint64) ([]sockhistory.History, error)) {
 	h.cache = &optionCache{fetch: fetch, seed: maphash.MakeSeed()}
 }
 
@@ -113,7 +113,7 @@ func (c *optionCache) classify(ctx context.Context, set *Set) (samples []*end, _
 	set.readCounters(func(now kernel.TCPCounters) {
 		i, ours := index[now.Inode]
 		p := set.streams.promoted.find(now.Cookie) // another program's socket may have the same inode
-		if !ours || p == nil || p.relay != nil || p.was.PeerGone || histories[i] == netcall.UnknownHistory {
+		if !ours || p == nil || p.relay != nil || p.was.PeerGone || histories[i] == sockhistory.Unknown {
 			return
 		}
 		e, key := set.ends[i], c.keyOf(p, now, histories[i])
@@ -133,7 +133,7 @@ func (set *Set) readCounters(fn func(kernel.TCPCounters)) {
 	}
 }
 
-func (c *optionCache) keyOf(p *promotion, now kernel.TCPCounters, history netcall.History) classKey {
+func (c *optionCache) keyOf(p *promotion, now kernel.TCPCounters, history sockhistory.History) classKey {
 	key := classKey{history: history, origin: p.origin, ours: c.digest(p.ours), family: now.Family, tos: now.TOS, host: p.actual.local.Addr()}
 	if key.origin == 0 && (c.restored[now.Cookie] || !history.Connected()) {
 		key.origin = now.Cookie
@@ -252,13 +252,19 @@ func (set *Set) captureClassified(e *end) error {
 			return err
 		}
 	}
-	return e.captureRecv()
+	if err := e.captureRecv(); err != nil {
+		return err
+	}
+	if taken := 1 - e.tcp.Options["oobinline"]; len(e.tcp.Recv)+taken < e.counters.Unread { // a read ends at the urgent mark
+		return e.refuseNow(urgentData)
+	}
+	return nil
 }
 
 // readOwnOptions completes the options of an end of a class. Ends with equal options share their map.
 func (set *Set) readOwnOptions(e *end) (err error) {
 	own := ownOptions{class: e.class, sndBuf: e.counters.SndBuf, rcvBuf: e.counters.RcvBuf}
-	for i, o := range netcall.UnrecordedOptions() {
+	for i, o := range sockhistory.UnrecordedOptions() {
 		if own.unrecorded[i], err = e.sys.SockInt(e.fd(), unix.IPPROTO_TCP, int(o.Number)); err != nil {
 			return err
 		}
@@ -268,7 +274,7 @@ func (set *Set) readOwnOptions(e *end) (err error) {
 	if !ok {
 		all = maps.Clone(e.class.options.Options)
 		all[optSndBuf], all[optRcvBuf] = own.sndBuf, own.rcvBuf
-		for i, o := range netcall.UnrecordedOptions() {
+		for i, o := range sockhistory.UnrecordedOptions() {
 			all[o.Key] = own.unrecorded[i]
 		}
 		set.optionMaps.Store(own, all)

@@ -12,31 +12,31 @@ import (
 
 	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/internal/kernel/sockhistory"
 )
 
 // recordingPod is a hostedPod in which the test plays pod-init. All sockets begin with the same history.
 type recordingPod struct {
 	*hostedPod
-	changed       map[uint64]netcall.History // by inode
+	changed       map[uint64]sockhistory.History // by inode
 	calls         atomic.Int64
 	noDiagnostics bool
 }
 
 // newRecordingPod returns a pod with connections from fds[1] to fds[2], from fds[3] to fds[4], and so on.
 func newRecordingPod(t *testing.T, connections int) *recordingPod {
-	p := &recordingPod{hostedPod: newHostedPod(t), changed: map[uint64]netcall.History{}}
+	p := &recordingPod{hostedPod: newHostedPod(t), changed: map[uint64]sockhistory.History{}}
 	p.streams.sys = kernel.New(func(op string, _ int) unix.Errno {
 		if p.calls.Add(1); p.noDiagnostics && op == "sock_diag counters" {
 			return unix.ENOENT
 		}
 		return 0
 	})
-	p.UseHistories(func(_ context.Context, inodes []uint64) (all []netcall.History, _ error) {
+	p.UseHistories(func(_ context.Context, inodes []uint64) (all []sockhistory.History, _ error) {
 		for _, inode := range inodes {
 			history, changed := p.changed[inode]
 			if !changed {
-				history = netcall.NewHistory(0, true)
+				history = sockhistory.New(0, true)
 			}
 			all = append(all, history)
 		}
@@ -50,7 +50,7 @@ func newRecordingPod(t *testing.T, connections int) *recordingPod {
 	return p
 }
 
-func (p *recordingPod) setKeepIdle(fd, seconds int, history netcall.History) {
+func (p *recordingPod) setKeepIdle(fd, seconds int, history sockhistory.History) {
 	var st unix.Stat_t
 	formattest.Must(p.t, unix.Fstat(fd, &st), unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, seconds))
 	p.changed[st.Ino] = history
@@ -87,12 +87,12 @@ func TestClassesChangeNoRecord(t *testing.T) {
 	fds := p.fds
 	p.wantAsIfReadSingly()
 	for round := range 2 {
-		p.setKeepIdle(fds[1], 10+round, netcall.UnknownHistory)
-		p.setKeepIdle(fds[2], 20+round, netcall.NewHistory(uint64(4+4*round), true))
-		p.setKeepIdle(fds[3], 30+round, netcall.NewHistory(uint64(4+4*round), false))
-		p.setKeepIdle(fds[4], 40+round, netcall.NewHistory(uint64(4+4*round), false))
+		p.setKeepIdle(fds[1], 10+round, sockhistory.Unknown)
+		p.setKeepIdle(fds[2], 20+round, sockhistory.New(uint64(4+4*round), true))
+		p.setKeepIdle(fds[3], 30+round, sockhistory.New(uint64(4+4*round), false))
+		p.setKeepIdle(fds[4], 40+round, sockhistory.New(uint64(4+4*round), false))
 		p.deliver(fds[5], "unread", 0)
-		for i, o := range netcall.UnrecordedOptions() {
+		for i, o := range sockhistory.UnrecordedOptions() {
 			formattest.Must(t, unix.SetsockoptInt(fds[7+i], unix.IPPROTO_TCP, int(o.Number), round))
 		}
 		formattest.Must(t, unix.SetNonblock(fds[10], round == 0), unix.Shutdown(fds[11+2*round], round)) // reading, then writing
@@ -104,14 +104,18 @@ func TestClassesChangeNoRecord(t *testing.T) {
 func TestUrgentDataPostponesClassifiedEnd(t *testing.T) {
 	p := newRecordingPod(t, 2)
 	p.wantAsIfReadSingly()
-	p.deliver(p.fds[3], "!", unix.MSG_OOB)
-	_, err := p.checkpoint("1")
-	if refusal, ok := errors.AsType[*Refusal](err); !ok || !refusal.Retry() {
-		t.Fatalf("got %v, want a refusal for now", err)
+	wantRefusal := func(after string, flags int) {
+		p.deliver(p.fds[3], after, flags)
+		_, err := p.checkpoint("1")
+		if refusal, ok := errors.AsType[*Refusal](err); !ok || !refusal.Retry() {
+			t.Fatalf("after %q: got %v, want a refusal for now", after, err)
+		}
 	}
-	_, _, err = unix.Recvfrom(p.fds[4], make([]byte, 1), unix.MSG_OOB)
+	wantRefusal("!", unix.MSG_OOB)
+	_, _, err := unix.Recvfrom(p.fds[4], make([]byte, 1), unix.MSG_OOB)
 	formattest.Must(t, err)
 	p.wantAsIfReadSingly()
+	wantRefusal("behind the mark", 0)
 }
 
 // Its first checkpoint borrows a quiet end, and reads the unrecorded options. The hook sees neither /proc nor close(2).

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/lampause/lampause/internal/fileid"
-	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/internal/kernel/sockhistory"
 	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
@@ -121,7 +121,7 @@ type Answer struct {
 	Overruns  []job.Overrun `json:"overruns,omitempty"`
 	Opened    []string      `json:"opened,omitempty"`
 
-	Histories []netcall.History `json:"histories,omitempty"`
+	Histories []sockhistory.History `json:"histories,omitempty"`
 
 	Loss job.JournalLoss `json:"loss,omitzero"`
 

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/internal/kernel/sockhistory"
 	"github.com/lampause/lampause/internal/netnames"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/remote"
@@ -98,7 +98,7 @@ func hostedStreams(s *supervisor) func(*stream.Streams) (*stream.Streams, error)
 		if err != nil {
 			return nil, err
 		}
-		table.UseHistories(func(ctx context.Context, inodes []uint64) ([]netcall.History, error) {
+		table.UseHistories(func(ctx context.Context, inodes []uint64) ([]sockhistory.History, error) {
 			a, err := s.procs.Files(ctx, witness.Order{Op: witness.Histories, Sockets: inodes})
 			return a.Histories, err
 		})

@@ -14,10 +14,10 @@ import (
 
 	"github.com/lampause/lampause/internal/intercept"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/internal/kernel/sockhistory"
 )
 
-// Histories is the handler that records the netcall.History of each socket. It precedes Network, and leaves every call to
+// Histories is the handler that records the sockhistory.History of each socket. It precedes Network, and leaves every call to
 // that or to the kernel. Where it cannot tell what a call does, the socket gets a digest that no other has.
 type Histories struct {
 	seed   maphash.Seed
@@ -63,7 +63,7 @@ func NewHistories() *Histories {
 // Rules announce the calls that set options or owners. Network announces the others that Handle looks at.
 func (h *Histories) Rules() []intercept.Rule {
 	var recorded []intercept.Test
-	for _, o := range netcall.UnrecordedOptions() {
+	for _, o := range sockhistory.UnrecordedOptions() {
 		recorded = append(recorded, intercept.IsNot(2, o.Number))
 	}
 	return append([]intercept.Rule{
@@ -200,7 +200,7 @@ func (h *Histories) keepOnly(kept map[uint64]*history) {
 }
 
 // Fetch returns the histories of the sockets that the frozen processes have, and forgets those of others.
-func (h *Histories) Fetch(inodes []uint64) []netcall.History {
+func (h *Histories) Fetch(inodes []uint64) []sockhistory.History {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	unsure := map[uint64]bool{}
@@ -208,11 +208,11 @@ func (h *Histories) Fetch(inodes []uint64) []netcall.History {
 		unsure[inode] = true
 	}
 	h.most = len(inodes) + historiesSpare
-	all, kept := make([]netcall.History, len(inodes)), make(map[uint64]*history, len(inodes))
+	all, kept := make([]sockhistory.History, len(inodes)), make(map[uint64]*history, len(inodes))
 	for i, inode := range inodes {
 		s := h.find(inode)
 		if kept[inode] = s; !h.missed && !unsure[inode] {
-			all[i] = netcall.NewHistory(s.digest, s.connected)
+			all[i] = sockhistory.New(s.digest, s.connected)
 		}
 	}
 	h.keepOnly(kept)

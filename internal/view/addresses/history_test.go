@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/internal/kernel/sockhistory"
 )
 
 // Socket 1 gets two changes and connects. Socket 2 may have its history only if it surely has its options.
@@ -32,7 +32,7 @@ func TestHistoriesDifferInDoubt(t *testing.T) {
 			t.Errorf("%s: histories %x", name, got)
 		}
 		h.noteChange(thread, 2, 9)
-		if got := h.Fetch([]uint64{2}); got[0] != netcall.UnknownHistory {
+		if got := h.Fetch([]uint64{2}); got[0] != sockhistory.Unknown {
 			t.Errorf("%s: history %x, although the last change may not have been made yet", name, got)
 		}
 	}

@@ -1,4 +1,5 @@
-package netcall
+// Package sockhistory has what pod-init, which sees the calls on sockets, tells a checkpoint about them.
+package sockhistory
 
 import "golang.org/x/sys/unix"
 
@@ -6,11 +7,11 @@ import "golang.org/x/sys/unix"
 // records it, and the supervisor fetches it at a freeze. While it stays the same, so do they.
 type History uint64
 
-// UnknownHistory says nothing about its socket.
-const UnknownHistory History = 0
+// Unknown says nothing about its socket.
+const Unknown History = 0
 
-// NewHistory returns a History that is known.
-func NewHistory(digest uint64, connected bool) History {
+// New returns a History that is known.
+func New(digest uint64, connected bool) History {
 	if connected {
 		return History(digest | 3)
 	}
