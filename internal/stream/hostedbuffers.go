@@ -94,7 +94,7 @@ func openWindow(sys *kernel.Sys, fd, n int) error {
 	return errors.Join(err, peekErr)
 }
 
-// coverWindow enlarges a receive buffer for good, up to most if it is fixed. A program that shrinks it after the handshake
+// coverWindow enlarges a receive buffer for good; a fixed one only below most. A program that shrinks it after the handshake
 // leaves a window beyond it. The kernel drops what is sent there, and the sender waits ever longer, for up to two minutes.
 func coverWindow(sys *kernel.Sys, fd, most int) error {
 	before, err := sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF)

@@ -221,6 +221,9 @@ func (m *move) adopt(fd int) error {
 	return nil
 }
 
+// waitsForTimer is the number of polls without a byte after which the sender is taken to wait for one of TCP's timers.
+const waitsForTimer = 50
+
 // takeOut returns the bytes that the peer has to write again and has no copy of.
 func (m *move) takeOut(ctx context.Context) ([]byte, error) {
 	if m.to != nil {
@@ -230,11 +233,16 @@ func (m *move) takeOut(ctx context.Context) ([]byte, error) {
 		return nil, nil
 	}
 	all := make([]byte, inFlight(m.peer, m.mine))
-	for rest := all; len(rest) > 0; {
+	for rest, waits := all, 0; len(rest) > 0; {
 		n, _, err := m.sys.Receive(m.fd(), rest)
 		if rest = rest[n:]; n == 0 && err == nil {
 			_, err = m.sys.Poll(m.fd(), unix.POLLIN, 2) // SO_RCVLOWAT may keep poll from reporting the bytes
+			if waits++; waits == waitsForTimer && m.mine.Hosted && err == nil {
+				err = coverWindow(m.sys, m.fd(), 2*firstWindow)
+			}
 			err = errors.Join(err, context.Cause(ctx))
+		} else {
+			waits = 0
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%d of %d bytes taken out: %w", len(all)-len(rest), len(all), err)

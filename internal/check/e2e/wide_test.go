@@ -19,7 +19,7 @@ func TestManyConnectionsUnderSlurm(t *testing.T) {
 	tier.Site(t)
 	processes, each, files, limit := 4, 300, uint64(1024), 3*time.Minute
 	if os.Getenv("LAM_TEST_LONG") != "" {
-		processes, each, files, limit = 25, 2000, 4096, 15*time.Minute
+		processes, each, files, limit = 25, 2001, 4096, 15*time.Minute
 	}
 	c := slurmtest.StartSite(t, 3, "KillWait=300")
 	c.LimitOpenFiles(files)

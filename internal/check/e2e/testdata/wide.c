@@ -1,6 +1,6 @@
 // wide HOST PROCESSES CONNECTIONS GATE...: two tasks fork PROCESSES each. Every process of task 1 makes CONNECTIONS to one
 // of task 0, which runs on HOST. At each gate all connections have unread bytes both ways, which are checked once the gate's
-// file exists. Two more connections stay full until the end; the sender of the second has shut down writing.
+// file exists. The first three instead stay full until the end: with an open sender, one that has shut down, and a closed one.
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netdb.h>
@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #define CHECK(x) ((x) ? (void)0 : (fprintf(stderr, "line %d: %s: %m\n", __LINE__, #x), exit(1)))
-enum { FULL = 2, BLOCK = 251 * 64 };
+enum { FULL = 3, BLOCK = 251 * 64 };
 static int task;
 
 static void put(int fd, long v) { CHECK(write(fd, &v, sizeof v) == sizeof v); }
@@ -65,7 +65,7 @@ static void work(int me, int count, struct in_addr host, char **gates, int paren
   connect_all(fds, count, (struct sockaddr_in){AF_INET, htons(15000 + me), host});
   if (task == 1) {
     for (int i = 0; i < FULL; i++) sent[i] = fill(fds[i]);
-    CHECK(!shutdown(fds[1], SHUT_WR));
+    CHECK(!shutdown(fds[1], SHUT_WR) && !close(fds[2]));
   }
   for (long g = 0; gates[g]; g++) {
     for (long i = FULL; i < count; i++) put(fds[i], g << 48 | i << 16 | me << 1 | task);
