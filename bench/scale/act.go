@@ -57,7 +57,7 @@ func (s *sim) askOf(act conduct.Action) ask {
 		case podapi.OpWrite:
 			q.direct, q.reply.Written = true, written(a)
 		case podapi.OpStop:
-			q.reply.BookSum = s.bookSum(a.Request.Lost)
+			q.reply.BookSum, q.reply.Pairs = s.bookSum(a.Request.Lost), true
 		case podapi.OpRelease:
 			q.ends = func() { s.resumePMI(a.Pod) }
 		case podapi.OpCommit, podapi.OpAbandon, podapi.OpLoad:

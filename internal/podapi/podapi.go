@@ -167,7 +167,7 @@ type CommonRoom struct {
 type PhaseReply struct {
 	Marks     json.RawMessage    `json:"marks,omitempty"` // CaptureRecv without Pairs: the pod's ends of connections, for stream.Match
 	Sum       uint64             `json:"sum,omitempty"`   // CaptureRecv with Pairs: see stream.Pairing
-	Pairs     bool               `json:"pairs,omitempty"` // Freeze: the pod knows PhaseRequest.Pairs
+	Pairs     bool               `json:"pairs,omitempty"` // Freeze, Stop: the pod knows PhaseRequest.Pairs, and restores connections in batches
 	Written   *job.Written       `json:"written,omitempty"`
 	TimesMS   map[string]float64 `json:"times_ms,omitempty"` // phase parts, for the bill
 	Bytes     int64              `json:"bytes,omitempty"`

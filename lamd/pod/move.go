@@ -130,7 +130,7 @@ func (s *supervisor) stopStill(ctx context.Context, q podapi.PhaseRequest) (poda
 	} else if err := s.lifelines.Dismiss(q.Lost, func() error { return s.procs.Holds.Drop(ctx, launch.ByPeer) }); err != nil {
 		return r, err
 	}
-	r.BookSum = podapi.BookSum(s.link.Book(), q.Lost)
+	r.BookSum, r.Pairs = podapi.BookSum(s.link.Book(), q.Lost), true
 	return r, s.stopWrites(ctx)
 }
 

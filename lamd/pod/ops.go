@@ -348,7 +348,7 @@ func (s *supervisor) stop(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 		return r, err
 	}
 	r.LostRanks = append(r.LostRanks, s.endedSince()...)
-	r.BookSum = podapi.BookSum(s.link.Book(), q.Lost)
+	r.BookSum, r.Pairs = podapi.BookSum(s.link.Book(), q.Lost), true
 	return r, s.stopWrites(ctx)
 }
 

@@ -187,7 +187,7 @@ func (w *world) backOp(p *wpod, q podapi.PhaseRequest, r turn) Done {
 		}
 		p.begin(q, r)
 		p.state = "stopped"
-		return fine()
+		return p.answer(q)
 	}
 	if (q.Op == podapi.OpLoad || q.Op == podapi.OpFiles) && p.state == "stopped" && r == p.turn {
 		return fine()

@@ -172,6 +172,12 @@ func (c *conductor) stopSurvivors(stopped func()) {
 			failed = append(failed, p)
 		} else if len(rep.LostRanks) > 0 {
 			c.lose(p, false, "stop", &apierror.Error{Text: fmt.Sprintf("ranks %v are lost", rep.LostRanks)})
+		} else if c.j.Spec.InHostNetwork() && !rep.Pairs {
+			again := scheduler.Recover{Why: scheduler.WhyRedo, Cause: "pods of an earlier release cannot connect to new ones, and are rebuilt"}
+			if r.r.Live == 0 { // as in lose
+				again.Pods = c.pods()
+			}
+			c.redo(again)
 		}
 	}, func(p job.PodIndex, f *apierror.Error) {
 		c.lose(p, false, "stop", f)

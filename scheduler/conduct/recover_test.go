@@ -2,6 +2,7 @@ package conduct
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -261,6 +262,19 @@ func TestSurvivorsGetWhatHasMoved(t *testing.T) {
 	q := s.find("rollback 0").(Call).Request //nolint:errcheck,forcetypeassert // by its name
 	if len(q.Book) != 0 || len(q.Moved) != 1 || !slices.Equal(q.NewBook(old), s.st.Book(s.job())) {
 		t.Errorf("rollback: %+v", q)
+	}
+}
+
+// In the hosts' network, a survivor of 2683f688 cannot restore its connections together with a new pod.
+func TestOlderSurvivorsAreRebuilt(t *testing.T) {
+	for _, older := range []bool{false, true} {
+		s := newStepped(t, 1, nil)
+		s.lose()
+		s.job().Spec.HostAddresses = []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")}
+		s.answer(Done{Reply: &podapi.PhaseReply{Pairs: !older}}, "stop 0")
+		if r := s.job().Recovery; r.IsLost(0) != older {
+			t.Errorf("older: %v; the recovery is %+v", older, r)
+		}
 	}
 }
 
