@@ -2,6 +2,7 @@ package stream
 
 import (
 	"encoding/binary"
+	"errors"
 	"maps"
 	"net/netip"
 	"slices"
@@ -128,19 +129,27 @@ func (p *Pairing) Compare(theirs Route, sum uint64) (marks []Mark, cancels bool)
 	return r.marks, false
 }
 
-// Accept pairs the ends on one of the pod's Routes with the marks that Compare has returned in the other pod.
+// Accept pairs the ends on one of the pod's Routes with the marks that Compare has returned in the other pod. It leaves
+// the obstacles of that pod's ends to its own Accept, which has to see them before the checkpoint is abandoned.
 //
 // Expected errors: those of Pair.
 func (p *Pairing) Accept(route Route, theirs []Mark) error {
 	r := p.routes[route]
 	peers, err := Pair(map[job.PodIndex][]Mark{0: r.marks, 1: theirs})
 	r.exchanged, r.peers = true, peers[0]
+	isOurs := func(o Obstacle) bool {
+		of, _ := routeOf(o.Flow)
+		return of == route
+	}
+	if refusal := (*Refusal)(nil); errors.As(err, &refusal) && !slices.ContainsFunc(refusal.Obstacles, isOurs) {
+		return nil
+	}
 	return err
 }
 
 // Peers returns the marks for Settle and Trim.
 //
-// Precondition: the sums of all pods cancel, or Accept has succeeded for each route whose sums do not.
+// Precondition: the sums of all pods cancel, or Accept has succeeded in both pods for each route whose sums do not.
 func (p *Pairing) Peers() []Mark {
 	count := 0
 	for _, r := range p.routes {

@@ -186,3 +186,21 @@ func TestTreeQueueComesBack(t *testing.T) {
 		}
 	}
 }
+
+// The clients in front of a placeholder stay in the kernel's queue, where they take no descriptors.
+func TestClientsBeforeAPlaceholder(t *testing.T) {
+	inBothNetworks(t, func(t *testing.T, p *queuePod) {
+		listener := p.listen()
+		for _, text := range "abcde" {
+			p.write(p.dial(), string(text))
+		}
+		first, err := p.queues.Peek(listener)
+		formattest.Must(t, err, p.queues.Leave(listener, first))
+		for _, text := range "abcde" {
+			if p.expect(p.accept(listener), string(text)); len(p.queues.byListener[first.listener]) > 1 {
+				t.Errorf("%d connections are held", len(p.queues.byListener[first.listener]))
+			}
+		}
+		p.wantReadable(listener, false)
+	})
+}

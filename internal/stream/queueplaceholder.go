@@ -24,10 +24,8 @@ type placeholder struct {
 //
 // Precondition: mu is held.
 func (q *Queues) updatePlaceholder(listener int, cookie uint64) (err error) {
-	if len(q.byListener[cookie]) == 0 {
-		for more := true; more && err == nil && (q.hasPlaceholder(cookie) || q.hasPlaceholder(0)); {
-			more, err = q.dequeue(listener, cookie) // a client may have come before the placeholder
-		}
+	for more := true; more && err == nil && len(q.byListener[cookie]) == 0 && (q.hasPlaceholder(cookie) || q.hasPlaceholder(0)); {
+		more, err = q.dequeue(listener, cookie) // clients may have come before the placeholder, and each takes a descriptor
 	}
 	for began := time.Now(); len(q.byListener[cookie]) > 0 && !q.hasPlaceholder(cookie); {
 		full, err := q.addPlaceholder(listener, cookie)
