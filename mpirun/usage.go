@@ -73,21 +73,15 @@ Launchers:
 A launcher runs inside the job and is protected like the ranks. It handles all options
 except -H, --hostfile and those under "Surviving failures", and sets the exit code.
 
-Promoted connections:
-On a tap network, the default of clusters without root, checkpoints move connections from
-the relay process to the hosts' own TCP. The first two come early for that, as does one
-after each recovery. With auto, a process at each end needs libmpi or libmpich. It takes a
-batch job, or one that is recovered after a failure. Connections stay on the relay if they are IPv6, half
-closed, O_ASYNC, bound to an interface, or have buffer sizes set by the program; also while
-descriptors or ports are short, or more than 2 MB are in flight. Side effects:
+Networks:
+  host  the hosts' own, at the speed of plain MPI
+  tap   a switch in user space: several times slower, but it needs only the cluster's ports
+  auto  host, or tap if a test at the start rules that out. Jobs on one node, and clusters
+        of root, of --local or of "lam boot --network", keep the cluster's kind
 
-  addresses    getsockname and getpeername return the hosts' addresses
-  buffers      1.5 MB to receive; before Linux 5.15 at most 1 MB, and less under a small
-               net.core.wmem_max, which slows long messages
-  close        takes effect up to a second late
-  outages      ranks may wait as long again as a network outage lasted
-  killed pods  their peers may abort, and are then restarted from images
-  failures     a handover that fails half-way costs a recovery; after two, promotion stops
+On the switch, checkpoints promote connections to the hosts' own TCP, and a few come early
+for that. It takes a batch job, or one that is recovered after a failure. Programs then see
+the hosts' addresses on these connections, and a close takes effect up to a second late.
 
 Signals:
 Ctrl-C sends the ranks SIGTERM, and kills them after 5 s or at a second Ctrl-C. Ctrl-Z

@@ -354,7 +354,9 @@ func usualNetwork(uid int) string {
 // settleNetwork chooses how pods reach those of other hosts.
 func (b *boot) settleNetwork() {
 	if b.o.Network == "" {
-		b.o.Network = usualNetwork(b.hosts[0].facts.UID)
+		if b.o.Network = usualNetwork(b.hosts[0].facts.UID); b.o.Network == job.NetworkTap {
+			b.o.Daemon = append(slices.Clip(b.o.Daemon), PreferHostNetwork)
+		}
 	}
 	if i := slices.IndexFunc(b.hosts, func(h *host) bool { return h.facts.NoNetNS }); i >= 0 && b.roll == nil && b.o.Network != "host" {
 		b.o.Network = "host"

@@ -117,8 +117,8 @@ func (a *Allocation) command(c rerun.Command, s spread) []string {
 }
 
 // steps describes a cluster on the nodes of the job, in directories that no other job has:
-// a user's jobs may share hosts. Its pods have TAP links, as clusters that share a host
-// cannot both have the port of VXLAN.
+// a user's jobs may share hosts. Its pods use the hosts' network or TAP links, as clusters that
+// share a host cannot both have the port of VXLAN.
 func (a *Allocation) steps(s spread) hosts.Options {
 	name := fmt.Sprintf("lam-%d-%s", a.Env.UID, a.Env.Get("SLURM_JOB_ID"))
 	in := func(key, otherwise string) string {
@@ -130,8 +130,8 @@ func (a *Allocation) steps(s spread) hosts.Options {
 	return hosts.Options{
 		Hosts: s.hosts, Spares: s.spares, Network: "tap", Version: version.Build().String(), Wait: local.DefaultWait,
 		RuntimeDir: in("LAM_RUNTIME_DIR", "/tmp"), StateDir: in("LAM_STATE_DIR", a.Env.Temp) + "-state",
-		Daemon:   []string{"--hang-grace=40s"}, // Slurm suspends and resumes the nodes of a job many seconds apart
-		Say:      func(string) {},              // the script's output is the program's
+		Daemon:   []string{hosts.PreferHostNetwork, "--hang-grace=40s"}, // Slurm suspends and resumes the nodes of a job many seconds apart
+		Say:      func(string) {},                                       // the script's output is the program's
 		Launcher: a.stepOn(1, "--nodelist"), LaunchAll: a.oneStep(s),
 	}
 }

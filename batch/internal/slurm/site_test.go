@@ -34,9 +34,10 @@ func TestScriptsOnNodes(t *testing.T) {
 		{Name: "many-steps", Nodes: 4, Tell: runsManySteps},
 		{Name: "no-disk", Nodes: 3, Tell: hasNoDisk},
 		{Name: "one-step", Nodes: 5, Tell: sharesOneStep},
-		{Name: "promoted-sbatch", Nodes: 3, Tell: isPromoted([]string{"lam", "sbatch"}, "srun")},
-		{Name: "promoted-two-nodes", Nodes: 2, Tell: isPromoted([]string{"lam", "sbatch"}, "srun")},
-		{Name: "promoted-srun", Nodes: 3, Tell: isPromoted([]string{"sbatch"}, "lam srun")},
+		{Name: "network", Nodes: 2, Tell: choosesNetwork},
+		{Name: "promoted-sbatch", Nodes: 3, Tell: isPromoted([]string{"env", "LAM_BATCH_NETWORK=tap", "lam", "sbatch"}, "srun")},
+		{Name: "promoted-two-nodes", Nodes: 2, Tell: isPromoted([]string{"lam", "sbatch", "--lam-network=tap"}, "srun")},
+		{Name: "promoted-srun", Nodes: 3, Tell: isPromoted([]string{"sbatch"}, "lam srun --lam-network=tap")},
 		{Name: "own-output", Nodes: 2, Tell: readsOwnOutput},
 		{Name: "signals", Nodes: 2, Tell: getsSignals},
 		{Name: "suspended-one-node", Nodes: 1, Tell: isSuspended},
@@ -122,7 +123,7 @@ func sharesOneStep(t *testing.T, c *slurmtest.Cluster) {
 	}
 }
 
-// isPromoted: the connections of each step move to the hosts' own network, without an option.
+// isPromoted: on the switch, the connections of each step move to the hosts' own TCP.
 func isPromoted(submit []string, srun string) func(*testing.T, *slurmtest.Cluster) {
 	return func(t *testing.T, c *slurmtest.Cluster) {
 		progtest.NeedMPI(t)

@@ -161,7 +161,7 @@ func New(seed uint64) Plan {
 			p.Blows[i].drain(r, p.Pods)
 		}
 	}
-	if r.IntN(4) == 0 {
+	if r.IntN(4) < 2 { // what users get
 		p.Network = "host"
 	}
 	return p

@@ -209,7 +209,7 @@ func (m *machines) killSwitches() (n int) {
 
 // The two lines that a user with hosts types: boot over ssh, run a job. A host loses its
 // power; then the cluster is halted from another host than the one it was booted from.
-// Without root the network of the pods is in user space, and may die as well; with root
+// Without root the pods are in the hosts' network; with root
 // the job is another user's. Its ranks keep connections to a server outside meanwhile.
 func TestHosts(t *testing.T) {
 	tier.Site(t)
@@ -229,14 +229,8 @@ func TestHosts(t *testing.T) {
 		r := m.start(4*time.Minute, mpirunArgs([]string{"-n", "3", "-ppn", "1", "--ckpt-interval", "500ms"}, needing)...)
 		const id = job.ID(2)
 		m.awaitEpoch(id, 0)
-		if u.cred != nil {
-			if n := m.killSwitches(); n != 3 {
-				t.Errorf("%d switches, want one for each pod", n)
-			}
-			m.awaitEpoch(id, m.job(id).Epoch)
-			if n := m.job(id).Recoveries; n > 0 {
-				t.Errorf("the death of switches cost %d recoveries", n)
-			}
+		if spec := m.job(id).Spec; spec.InHostNetwork() != (u.cred != nil) {
+			t.Errorf("the job has the network %q", spec.Network)
 		}
 		if got := m.scraped("lam_job_protected", "h1", "h2", "h3", "h4"); !slices.Equal(got, []string{`lam_job_protected{job_id="2"} 1`}) {
 			t.Errorf("all hosts together say of the job: %q", got)

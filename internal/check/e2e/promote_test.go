@@ -18,13 +18,13 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// usersHosts boots three hosts and a spare, without any privilege.
+// usersHosts boots three hosts and a spare with the switch, without any privilege.
 func usersHosts(t *testing.T, test func(t *testing.T, m *machines)) {
 	asUsers(t, func(t *testing.T, u user) {
 		if u.cred == nil {
 			t.Skip("only an ordinary user's connections are promoted")
 		}
-		m := fourHosts(t, u)
+		m := fourHosts(t, u, "--network", "tap")
 		defer func() {
 			if t.Failed() { // while the machines are there
 				m.showLogs()
@@ -97,6 +97,7 @@ func TestPromotion(t *testing.T) {
 		m.promoteAgain()
 		m.promoteShared()
 		m.promoteByDefault()
+		m.loseSwitches()
 	})
 }
 
@@ -317,4 +318,19 @@ func (m *machines) trips(us map[int][]float64, line []string) map[int][]float64 
 		us[size] = append(us[size], took)
 	}
 	return us
+}
+
+// loseSwitches kills the switches of a job, which costs no recovery.
+func (m *machines) loseSwitches() {
+	want := m.reference(3, 1, program(300))
+	r := m.startOnThree(program(300))
+	id := m.awaitNewestJob()
+	m.awaitEpoch(id, 0)
+	if n := m.killSwitches(); n != 3 {
+		m.t.Errorf("%d switches, want one for each pod", n)
+	}
+	m.awaitEpoch(id, m.job(id).Epoch)
+	if got := r.endsWith(0); got != want || m.job(id).Recoveries > 0 {
+		m.t.Errorf("after %d recoveries, output\n%s\nwant\n%s", m.job(id).Recoveries, got, want)
+	}
 }

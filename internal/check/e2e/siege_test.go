@@ -25,10 +25,10 @@ import (
 )
 
 // fourHosts boots three hosts and a spare.
-func fourHosts(t *testing.T, u user) *machines {
+func fourHosts(t *testing.T, u user, flags ...string) *machines {
 	t.Helper()
 	m := switchOn(t, u, 4)
-	if out, err := m.bootHosts("-H", "h1,h2,h3,h4", "--spares", "1"); err != nil {
+	if out, err := m.bootHosts(append(flags, "-H", "h1,h2,h3,h4", "--spares", "1")...); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return m
@@ -71,7 +71,7 @@ func TestStrangerAndRollingRestart(t *testing.T) {
 // port of host n to halt the cluster, bare and with a certificate that he made himself.
 func (m *machines) besiege(n int) {
 	m.t.Helper()
-	m.do("nsenter --target $(cat $dir/h%d.pid) --net ss -Hltun >%s/ports; echo $wires >%[2]s/wires", n, m.dir)
+	m.do("nsenter --target $(cat $dir/h%d.pid) --net ss -Hltunp >%s/ports; echo $wires >%[2]s/wires", n, m.dir)
 	ports, err := os.ReadFile(m.dir + "/ports")
 	wires, err2 := os.ReadFile(m.dir + "/wires")
 	if err := errors.Join(err, err2); err != nil {
@@ -85,7 +85,11 @@ func (m *machines) besiege(n int) {
 		if port == "22" {
 			continue
 		}
-		if !slices.Contains([]string{"7946", "7947", "7948", "7949"}, port) {
+		ofRank := m.u.cred != nil && strings.Contains(line, `"`+program(0)[0]+`"`) // a user's ranks are in the hosts' network
+		if ofRank && strings.HasPrefix(f[4], "127.") {
+			continue
+		}
+		if !ofRank && !slices.Contains([]string{"7946", "7947", "7948", "7949"}, port) {
 			m.t.Errorf("h%d listens where docs/admin.md does not say: %s", n, line)
 		}
 		for _, as := range []*tls.Config{nil, forged} {

@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -179,6 +180,16 @@ func (c *Cluster) crash(node string) {
 	if err := c.machines[node].off(); err != nil {
 		c.t.Error(err)
 	}
+}
+
+// Firewall makes a node of a site leave TCP connections unanswered, at ports that neither Slurm nor a job's daemons have.
+func (c *Cluster) Firewall(node string) (remove func()) {
+	apply := func(verb string) {
+		c.output(exec.CommandContext(c.t.Context(), "nsenter", "--net", "--target", fmt.Sprint(c.machines[node].pid),
+			"ip", "rule", verb, "ipproto", "tcp", "sport", "1024-5999", "blackhole"))
+	}
+	apply("add")
+	return sync.OnceFunc(func() { apply("delete") })
 }
 
 // PowerOn boots a node that was switched off and waits until Slurm uses it.

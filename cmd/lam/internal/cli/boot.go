@@ -26,7 +26,7 @@ checked first; if a check fails, nothing is left on any host. A host can be in o
 booted cluster at a time, and a cluster that root boots serves all users.
 
 Firewalls must pass ports 7946 (TCP and UDP), 7947 and 7948 (TCP), and 7949 (UDP with
-vxlan, TCP with tap). Where logind kills processes at logout, first run
+vxlan, else TCP). Where logind kills processes at logout, first run
 "loginctl enable-linger" on each host.
 
 This machine:
@@ -42,11 +42,11 @@ a check that cannot be run, or that fails on more than half of the nodes.
 
 Networks:
   vxlan    default for root on hosts; works across routers and in clouds
-  tap      default for other users; slower, as a process relays the frames
-  macvlan  default with --local, and the fastest; hosts need one switch that accepts
-           additional MAC addresses
-  host     chosen where network namespaces are forbidden: ranks use the hosts' own
-           network`
+  host     the hosts' own network; needs no network namespaces
+  tap      slower, as a process relays the frames
+  macvlan  default with --local; hosts need one switch that accepts additional MAC addresses
+
+Without --network, each job of a user's cluster gets host, or tap behind a firewall.`
 
 // bootCommand is lam boot, with its flags.
 type bootCommand struct {
@@ -76,7 +76,7 @@ func newBoot(a *App) *cobra.Command {
 	b.health.add(f)
 	f.DurationVar(&b.wait, "wait", local.DefaultWait, "how long to wait for all nodes to be alive")
 	f.StringVar(&b.subnet, "subnet", "", "network of the nodes with --local, a /16 (default "+local.DefaultSubnet().String()+")")
-	f.StringVar(&b.pods, "pod-range", "", "`NET` for the ranks' addresses, a /8 to a /16; they cannot reach servers in it (default "+job.DefaultPodRange+")")
+	f.StringVar(&b.pods, "pod-range", "", "`NET` for the addresses of ranks outside the hosts' network, a /8 to a /16; they cannot reach servers in it (default "+job.DefaultPodRange+")")
 	f.StringVar(&b.network, "network", "", "`KIND` of network between ranks: vxlan, tap, macvlan or host")
 	f.IntVar(&b.mtu, "mtu", 0, "MTU with --local, in bytes (default 65520)")
 	f.StringVar(&b.fence, "fence-with", "", "`COMMAND` that speeds up recovery by fencing: the leader appends a dead host's name, and exit status 0 means that it is off")

@@ -56,8 +56,9 @@ or a cluster it also connects this host with another, and with -H each host with
 A failure is only a warning.
 
 Hosts:
-With -H or --hostfile, no jobs are run. It checks each host, compares clocks and CPUs, and
-measures the networks between them on the daemons' ports, which must be free.
+With -H or --hostfile, no jobs are run. It checks each host, compares clocks and CPUs,
+measures the networks between them on the daemons' ports, which must be free, and says
+which network a job would get.
 
 File systems:
 --files tests, for up to a minute, whether all hosts see rolled-back files correctly. Run

@@ -133,7 +133,8 @@ func (p *privateCluster) bootOn(ctx context.Context, lamd string, nodes []hostfi
 	}
 	p.bootArgs = "-H " + strings.Join(names, ",")
 	_, err = hosts.Boot(ctx, hosts.Options{
-		Hosts: nodes, Launcher: hosts.DefaultLauncher(), Lamd: lamd, Version: version.Build().String(), Wait: local.DefaultWait, Daemon: cmdline.PodRangeArgs(pods),
+		Hosts: nodes, Launcher: hosts.DefaultLauncher(), Lamd: lamd, Version: version.Build().String(), Wait: local.DefaultWait,
+		Daemon:  append(cmdline.PodRangeArgs(pods), hosts.PreferHostNetwork),
 		Network: "tap", Ports: ports, RuntimeDir: p.dirs.Runtime, StateDir: p.dirs.State, Say: func(string) {},
 	})
 	return err

@@ -12,7 +12,7 @@ printf '%s\n' root:x:0: user:x:1000: >/etc/group
 printf '10.9.0.%s\n' '1 h1' '2 h2' '3 h3' '9 h9' >/etc/hosts
 chown user /home/user
 sh </dev/ttyS1 >/dev/ttyS1 2>&1 &
-modprobe -a virtio_pci virtio_net tun
+modprobe -a virtio_pci virtio_net tun tcp_diag udp_diag
 chmod 666 /dev/net/tun
 hostname "h$guest" # clients of one name take each other's locks away
 ip link set lo up; ip addr add "10.9.0.$guest/24" dev eth0; ip link set eth0 up
