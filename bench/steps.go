@@ -20,7 +20,8 @@ import (
 // A line "= NAME VALUE" is a result.
 const (
 	firstStep = `set -e
-step() { $mpirun -n 2 sh -c 'exec taskset -c ${OMPI_COMM_WORLD_RANK:-$PMI_RANK} "$@"' sh "$@" >out; }
+export UCX_TLS=tcp,self # the nodes share a kernel
+step() { timeout --foreground 60 $mpirun -n 2 sh -c 'exec taskset -c ${OMPI_COMM_WORLD_RANK:-$PMI_RANK} "$@"' sh "$@" >out; }
 timed() { step $trips 1 median; awk -v step=$1 '/bytes:/ { print "=", step "." $1, $3 }' out; }
 timed first
 `

@@ -6,6 +6,7 @@
 #include <mpi.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 enum { SIZES = 3, BATCHES = 1 << 16 };
 
@@ -55,6 +56,8 @@ int main(int argc, char **argv)
 	}
 	if (rank == 0)
 		printf("# time %.3f s\n", took);
+	fflush(stdout);
+	usleep(100000); /* MPICH over TCP can hang if a rank finalizes while the other is still in a call */
 	MPI_Finalize();
 	return 0;
 }
