@@ -63,7 +63,7 @@ func (n *Network) Rules() []intercept.Rule {
 func (n *Network) Handle(call *intercept.Call) bool {
 	c := &socketCall{Call: call, network: n, socket: none}
 	answer := c.decode()
-	if answer == nil {
+	if answer == nil || !isInHostNamespace(call) {
 		return false
 	}
 	c.start(answer)
