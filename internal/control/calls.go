@@ -139,14 +139,10 @@ func (c *Client) Leave(ctx context.Context, node job.NodeID) error {
 func (c *Client) Submit(ctx context.Context, spec job.Spec) (job.ID, error) {
 	var s Submitted
 	err := c.call(ctx, request{method: http.MethodPost, path: "/v1/jobs", key: rand.Text(), in: spec, again: true, silence: answerTimeout}, &s)
-	c.passNotice(s)
-	return s.Job, err
-}
-
-func (c *Client) passNotice(s Submitted) {
 	if s.Notice != "" && c.Notice != nil {
 		c.Notice(s.Notice)
 	}
+	return s.Job, err
 }
 
 // Checkpoint asks for a checkpoint now and returns once its epoch is
@@ -209,7 +205,6 @@ func (c *Client) RestartJob(ctx context.Context, id job.ID, how Shared) (s Submi
 		path += "&old_programs=" + url.QueryEscape(how.OldPrograms)
 	}
 	err = c.call(ctx, request{method: http.MethodPost, path: path}, &s)
-	c.passNotice(s)
 	return s, err
 }
 

@@ -66,7 +66,6 @@ func (c *Client) store(ctx context.Context, id job.ID, verb, dir string) (Checkp
 // Expected errors: *apierror.Error.
 func (c *Client) RestartFrom(ctx context.Context, from Shared) (s Submitted, err error) {
 	err = c.call(ctx, request{method: http.MethodPost, path: "/v1/restart", in: from}, &s)
-	c.passNotice(s)
 	return s, err
 }
 

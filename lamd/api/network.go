@@ -28,7 +28,7 @@ func (a *API) chooseNetwork(ctx context.Context, spec *job.Spec) (notice string,
 		if o != nil && offered == job.NetworkTap {
 			o.Remedy += ", or use " + option + " tap"
 		}
-		return judgeObstacle(o, "the job cannot use the hosts' network")
+		return "", refuseFor(o, "the job cannot use the hosts' network")
 	}
 	if spec.Network = job.NetworkTap; !a.cfg.PreferHostNetwork || len(pods) == 1 { // one pod sends nothing through the switch
 		return "", nil
@@ -41,26 +41,23 @@ func (a *API) chooseNetwork(ctx context.Context, spec *job.Spec) (notice string,
 }
 
 // checkNetwork refuses the restart of a job whose connections could not be made again.
-func (a *API) checkNetwork(ctx context.Context, j *scheduler.Job) (notice string, err error) {
+func (a *API) checkNetwork(ctx context.Context, j *scheduler.Job) error {
 	if !j.Spec.InHostNetwork() || offeredNetwork(a.cfg.State()) == "" {
-		return "", nil
+		return nil
 	}
 	o := a.probeNetwork(ctx, len(j.Pods))
-	if o != nil && o.Fatal { // a short outage must not cost a batch job its run
+	if o != nil { // a short outage must not cost a batch job its run
 		o = a.probeNetwork(ctx, len(j.Pods))
 	}
-	return judgeObstacle(o, "the job keeps its checkpoint, but needs the hosts' network, in which it began")
+	return refuseFor(o, "the job keeps its checkpoint, but needs the hosts' network, in which it began")
 }
 
-// judgeObstacle turns o, which may be nil, into a warning or a refusal for a job that has no other network.
-func judgeObstacle(o *netprobe.Obstacle, refusal string) (notice string, err error) {
-	switch {
-	case o == nil:
-		return "", nil
-	case o.Fatal:
-		return "", apierror.New(apierror.Refused, "%s: %s; %s", refusal, o.Reason, o.Remedy).WithExit(job.ExitConfig)
+// refuseFor refuses a job that has no other network, if there is an obstacle for certain.
+func refuseFor(o *netprobe.Obstacle, refusal string) error {
+	if o == nil || o.Uncertain {
+		return nil
 	}
-	return fmt.Sprintf("the job uses the hosts' network, although %s; if it fails or hangs, %s", o.Reason, o.Remedy), nil
+	return apierror.New(apierror.Refused, "%s: %s; %s", refusal, o.Reason, o.Remedy).WithExit(job.ExitConfig)
 }
 
 // offeredNetwork returns the network of the nodes if they can run a job in the hosts' network, else "".
@@ -76,7 +73,7 @@ func (a *API) probeNetwork(ctx context.Context, pods int) *netprobe.Obstacle {
 	var nodes []job.NodeID
 	for _, n := range a.cfg.State().OpenNodes() {
 		if addr, _ := netip.ParseAddr(n.Addr); !addr.Is4() || addr.IsLoopback() { // else it is not IPv4
-			return &netprobe.Obstacle{Reason: fmt.Sprintf("%s has the address %s", n.ID, n.Addr), Remedy: "give each node an IPv4 address outside the loopback", Fatal: true}
+			return &netprobe.Obstacle{Reason: fmt.Sprintf("%s has the address %s", n.ID, n.Addr), Remedy: "give each node an IPv4 address outside the loopback"}
 		}
 		nodes = append(nodes, n.ID)
 	}

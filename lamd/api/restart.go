@@ -44,15 +44,11 @@ func (a *API) restart(r *http.Request) (any, error) {
 	if j.Shared != nil {
 		dir = j.Shared.Dir
 	}
-	notice, err := a.checkNetwork(r.Context(), j)
-	if err != nil {
-		return nil, err
-	}
 	normal, err := a.begin(r.Context(), cmd, j, dir, former)
 	if err != nil {
 		return nil, err
 	}
-	done := control.Submitted{Job: id, Normal: normal, Notice: notice}
+	done := control.Submitted{Job: id, Normal: normal}
 	if j := a.cfg.State().Jobs[id]; j != nil && j.Newest() != nil {
 		done.Printed = a.cfg.Images.Printed(r.Context(), id, *j.Newest()).String()
 		done.Unread = a.unread(r.Context(), j, "", done.Printed)

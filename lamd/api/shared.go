@@ -95,10 +95,6 @@ func (a *API) restartFrom(r *http.Request) (any, error) {
 	if cmd.Job.ID = 0; j.Born == 0 {
 		cmd.Job.Born = j.ID
 	}
-	notice, err := a.checkNetwork(r.Context(), &j)
-	if err != nil {
-		return nil, err
-	}
 	normal, err := a.begin(r.Context(), cmd, &j, from.Dir, former)
 	if err != nil {
 		return nil, err
@@ -106,7 +102,7 @@ func (a *API) restartFrom(r *http.Request) (any, error) {
 	st := a.cfg.State()
 	for _, id := range st.JobIDs() {
 		if o := st.Jobs[id]; o.Key == j.Key && !o.State.Final() {
-			return control.Submitted{Job: id, Printed: printed, Unread: unread, Normal: normal, Notice: notice}, nil
+			return control.Submitted{Job: id, Printed: printed, Unread: unread, Normal: normal}, nil
 		}
 	}
 	return nil, fmt.Errorf("restart: the log took the job of %s but does not know it", from.Dir)
@@ -162,6 +158,9 @@ func ownerOf(ctx context.Context, j *scheduler.Job) control.Caller {
 // why an urgent job becomes a normal one: its owner may have written anything to the images, or may
 // since have lost the right to run urgent jobs.
 func (a *API) begin(ctx context.Context, cmd scheduler.Restart, j *scheduler.Job, dir, former string) (normal string, err error) {
+	if err := a.checkNetwork(ctx, j); err != nil {
+		return "", err
+	}
 	if j.Spec.Class == job.ClassUrgent {
 		if no := a.mayDisplace(ctx, ownerOf(ctx, j)); no != nil {
 			cmd.Class, normal = job.ClassNormal, no.Error()

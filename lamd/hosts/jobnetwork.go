@@ -45,10 +45,8 @@ func (b *boot) examineJobNetwork(ctx context.Context) Finding {
 		r.Detail = "host, the hosts' own"
 	case b.o.Network == job.NetworkTap:
 		r.Status, r.Detail, r.Cure = doctor.Warn, "tap, the slower switch: "+o.Reason, o.Remedy
-	case o.Fatal:
-		r.Status, r.Detail, r.Cure = doctor.Missing, "none: "+o.Reason, o.Remedy
 	default:
-		r.Status, r.Detail, r.Cure = doctor.Warn, "host, although "+o.Reason, o.Remedy
+		r.Status, r.Detail, r.Cure = doctor.Missing, "none: "+o.Reason, o.Remedy
 	}
 	return Finding{Result: r}
 }

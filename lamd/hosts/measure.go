@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/internal/netprobe"
 )
 
 // flood is how long a measurement sends, after an equally long warm-up for TCP.
@@ -44,7 +43,7 @@ func (b *boot) measure(ctx context.Context) job.Speed {
 // measure sends to an agent that listens. It uses the kernel's statistics of the
 // connection, which process scheduling does not affect.
 func measure(ctx context.Context, to netip.AddrPort) (s job.Speed, err error) {
-	ctx, cancel := context.WithTimeout(ctx, netprobe.ReachMax)
+	ctx, cancel := context.WithTimeout(ctx, reachMax)
 	defer cancel()
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", to.String())
 	if err != nil {

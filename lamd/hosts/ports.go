@@ -13,10 +13,16 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/internal/netprobe"
 	"github.com/lampause/lampause/lamd/local"
 	"github.com/lampause/lampause/lamd/nodeapi"
+)
+
+// Timing of a try. A firewall that drops packets can only be detected by a timeout.
+const (
+	reachMax = 2 * time.Second
+	askEvery = 200 * time.Millisecond // datagrams may be lost
 )
 
 // ports holds the ports of a daemon that has not started yet. A peer that connects, or
@@ -61,7 +67,7 @@ func listen(ctx context.Context, o listenOrder) (*ports, error) {
 		p.serve.Go(func() { p.accept(l) })
 	}
 	for _, c := range p.udp {
-		p.serve.Go(func() { netprobe.Echo(c, p.word) })
+		p.serve.Go(func() { p.echo(c) })
 	}
 	return p, nil
 }
@@ -84,10 +90,23 @@ func (p *ports) accept(l net.Listener) {
 		}
 		p.serve.Go(func() {
 			defer func() { _ = c.Close() }()
-			_ = c.SetDeadline(time.Now().Add(netprobe.ReachMax))
+			_ = c.SetDeadline(time.Now().Add(reachMax))
 			_, _ = io.WriteString(c, p.word)
 			_, _ = io.Copy(io.Discard, c) // of a measurement
 		})
+	}
+}
+
+func (p *ports) echo(c net.PacketConn) {
+	buf := make([]byte, 64)
+	for {
+		_, from, err := c.ReadFrom(buf)
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err == nil {
+			_, _ = c.WriteTo([]byte(p.word), from)
+		}
 	}
 }
 
@@ -140,13 +159,64 @@ func reach(ctx context.Context, o reachOrder) []unreached {
 	}
 	errs := make([]error, len(all))
 	nodeapi.AtMost(triesAtOnce, len(all), func(i int) {
-		errs[i] = netprobe.Reach(ctx, all[i].network, at(all[i].to.Addr, all[i].port), all[i].word)
+		errs[i] = hear(ctx, all[i].network, at(all[i].to.Addr, all[i].port), all[i].word)
 	})
 	var out []unreached
 	for i, t := range all {
 		if errs[i] != nil {
-			out = append(out, unreached{Node: t.to.Node, Port: t.network + " " + strconv.Itoa(t.port), Why: netprobe.Describe(errs[i])})
+			out = append(out, unreached{Node: t.to.Node, Port: t.network + " " + strconv.Itoa(t.port), Why: why(errs[i])})
 		}
 	}
 	return out
+}
+
+// errOther says that something else answers at a port.
+var errOther = errors.New("another program answers there")
+
+// hear connects to an address and expects the word; with "" it only connects.
+func hear(ctx context.Context, network, address, word string) error {
+	ctx, cancel := context.WithTimeout(ctx, reachMax)
+	defer cancel()
+	c, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close() }()
+	end, _ := ctx.Deadline()
+	got := make([]byte, len(word))
+	for {
+		deadline := end
+		if network == "udp" {
+			if _, err := io.WriteString(c, "?"); err != nil && !errors.Is(err, syscall.ECONNREFUSED) {
+				return err
+			}
+			deadline = time.Now().Add(askEvery)
+		}
+		_ = c.SetReadDeadline(deadline)
+		_, err := io.ReadFull(c, got)
+		switch {
+		case err == nil && string(got) == word:
+			return nil
+		case err == nil:
+			return errOther
+		case network != "udp" || ctx.Err() != nil:
+			return err
+		case errors.Is(err, syscall.ECONNREFUSED): // at once
+			wait.Sleep(ctx, askEvery)
+		}
+	}
+}
+
+// why puts a failed try into words.
+func why(err error) string {
+	var timeout net.Error
+	switch {
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return "refused"
+	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, context.DeadlineExceeded):
+		return "no answer"
+	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
+		return "no way there"
+	}
+	return err.Error()
 }

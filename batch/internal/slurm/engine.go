@@ -206,9 +206,6 @@ func (n *OnNodes) restart(ctx context.Context, c *control.Client, from control.S
 		from.NoSpare = job.NoSpareShare
 		is, err = c.RestartFrom(ctx, from)
 	}
-	if is.Notice != "" {
-		n.a.Note("%s", is.Notice)
-	}
 	e.Job = is.Job
 	return e, err
 }

@@ -45,18 +45,18 @@ func TestNetworkChoice(t *testing.T) {
 		t.Errorf("lam doctor: %v\n%s", err, out)
 	}
 	m.must("lam", "boot", "--launcher", m.launcher, "-H", "h1,h2,h3", "--spares", "1")
-	m.wantNetwork("tap", "h1 does not reach h2 at tcp")
+	m.wantNetwork("tap", "h1 does not reach h2 at TCP")
 	m.wantNetwork("tap", "", "--network", "tap")
 	m.wantFirewallRefusal("mpirun", "--network", "host", "-n", "2", "-ppn", "1", "ring")
 	remove()
 
 	remove = m.firewall("h3", "ipproto tcp sport 1024-5999 blackhole") // drops some connections to the spare
-	m.wantNetwork("tap", "h1 does not reach h3 at tcp")
+	m.wantNetwork("tap", "h1 does not reach h3 at TCP")
 	remove()
-	remove = m.firewall("h2", "ipproto udp to 10.50.0.3 prohibit")
-	m.wantNetwork("tap", "h2 does not reach h3 at udp")
-	m.wantNetwork("host", "although h2 does not reach h3", "--network", "host")
+	remove = m.firewall("h2", "ipproto tcp to 10.50.0.3 dport 1024-5999 prohibit")
+	m.wantNetwork("tap", "h2 does not reach h3 at TCP")
 	remove()
+	m.firewall("h1", "ipproto udp prohibit") // supervisors carry datagrams over TCP
 	m.wantNetwork("host", "", "--launcher", "hydra", "-iface", sitetest.Link, "--files", "seek")
 	m.wantNetwork("tap", "", "--no-promote")
 

@@ -14,9 +14,9 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/doctor"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
-	"github.com/lampause/lampause/lamd/nodelink"
 )
 
 // Path is the route of a Host in the node API.
@@ -38,7 +38,6 @@ type Request struct {
 
 // Reply answers a Request.
 type Reply struct {
-	Link    string    `json:"link,omitempty"`    // the interface with the node's address
 	Lacks   *Obstacle `json:"lacks,omitempty"`   // of this host by itself
 	Ports   []Port    `json:"ports,omitempty"`   // at which it listens
 	Blocked []Port    `json:"blocked,omitempty"` // of those that it has tried
@@ -46,10 +45,9 @@ type Reply struct {
 
 // Port is where a host listens for a probe.
 type Port struct {
-	Node     job.NodeID     `json:"node,omitempty"`
-	Protocol string         `json:"protocol"`
-	Addr     netip.AddrPort `json:"addr"`
-	Why      string         `json:"why,omitempty"` // it is blocked
+	Node job.NodeID     `json:"node,omitempty"`
+	Addr netip.AddrPort `json:"addr"`
+	Why  string         `json:"why,omitempty"` // it is blocked
 }
 
 // Host is a host's part in probes. Safe for concurrent use.
@@ -59,8 +57,10 @@ type Host struct {
 	open sync.Map // Request.ID -> []io.Closer
 }
 
-// listenMax is the time after which a host closes the ports of a probe that was given up.
-const listenMax = 30 * time.Second
+const (
+	listenMax  = 30 * time.Second // after which a host closes the ports of a probe that was given up
+	connectMax = 2 * time.Second  // for a firewall that drops packets; a lost one is sent again after a second
+)
 
 // Do carries out a request.
 //
@@ -86,41 +86,23 @@ func (h *Host) listen(ctx context.Context, id string) (r Reply) {
 	if reason, remedy := doctor.CheckHostNetwork(); reason != "" {
 		return Reply{Lacks: &Obstacle{Reason: reason, Remedy: remedy}}
 	}
-	r.Link, _ = nodelink.ParentOf(h.Addr) // without the address, listening fails
-	for _, protocol := range []string{"tcp", "udp"} {
-		// Firewalls may pass only the ports that the kernel chooses, or only low ones, such as Open MPI takes.
-		for _, first := range []int{0, 1400 + rand.IntN(500)} { //nolint:gosec // no secret
-			socket, at, err := listenFrom(ctx, protocol, netip.AddrPortFrom(h.Addr, uint16(first)), id) //nolint:gosec // a port
-			if err != nil {
-				return Reply{Lacks: &Obstacle{Reason: err.Error(), Remedy: "let users listen on all ports above 1023"}}
-			}
-			sockets = append(sockets, socket)
-			r.Ports = append(r.Ports, Port{Protocol: protocol, Addr: netip.MustParseAddrPort(at.String())})
+	// Firewalls may pass only the ports that the kernel chooses, or only low ones, such as Open MPI takes.
+	for _, first := range []uint16{0, 1400 + rand.N[uint16](500)} { //nolint:gosec // no secret
+		l, err := listenFrom(ctx, netip.AddrPortFrom(h.Addr, first))
+		if err != nil {
+			return Reply{Lacks: &Obstacle{Reason: err.Error(), Remedy: "let users listen on all ports above 1023"}}
 		}
+		sockets, r.Ports = append(sockets, l), append(r.Ports, Port{Addr: netip.MustParseAddrPort(l.Addr().String())})
 	}
 	return r
 }
 
-// listenFrom takes the first free port from at on. The kernel answers TCP by itself, however busy this process is.
-func listenFrom(ctx context.Context, protocol string, at netip.AddrPort, word string) (_ io.Closer, _ net.Addr, err error) {
-	var lc net.ListenConfig
-	for {
-		if protocol == "tcp" {
-			var l net.Listener
-			if l, err = lc.Listen(ctx, protocol, at.String()); err == nil {
-				return l, l.Addr(), nil
-			}
-		} else {
-			var c net.PacketConn
-			if c, err = lc.ListenPacket(ctx, protocol, at.String()); err == nil {
-				go Echo(c, word) // ends with c
-				return c, c.LocalAddr(), nil
-			}
+// listenFrom takes the first free port from at on. The kernel answers there by itself, however busy this process is.
+func listenFrom(ctx context.Context, at netip.AddrPort) (net.Listener, error) {
+	for ; ; at = netip.AddrPortFrom(at.Addr(), at.Port()+1) {
+		if l, err := new(net.ListenConfig).Listen(ctx, "tcp", at.String()); at.Port() == 0 || !errors.Is(err, syscall.EADDRINUSE) {
+			return l, err
 		}
-		if at.Port() == 0 || !errors.Is(err, syscall.EADDRINUSE) {
-			return nil, nil, err
-		}
-		at = netip.AddrPortFrom(at.Addr(), at.Port()+1)
 	}
 }
 
@@ -135,13 +117,17 @@ func (h *Host) closePorts(id string) (wereOpen bool) {
 
 // tryPorts returns the ports that do not answer.
 func tryPorts(ctx context.Context, q Request) []Port {
+	ctx, cancel := wait.WithTimeout(ctx, connectMax)
+	defer cancel()
 	nodeapi.AtMost(-1, len(q.Ports), func(i int) {
-		p, word := &q.Ports[i], q.ID
-		if p.Protocol == "tcp" {
-			word = ""
-		}
-		if err := Reach(ctx, p.Protocol, p.Addr.String(), word); err != nil {
-			p.Why = Describe(err)
+		c, err := new(net.Dialer).DialContext(ctx, "tcp", q.Ports[i].Addr.String())
+		switch errno, rejected := errors.AsType[syscall.Errno](err); {
+		case err == nil:
+			_ = c.Close() // it has no data
+		case rejected:
+			q.Ports[i].Why = errno.Error()
+		default:
+			q.Ports[i].Why = "no answer"
 		}
 	})
 	return slices.DeleteFunc(q.Ports, func(p Port) bool { return p.Why == "" })

@@ -1,11 +1,10 @@
-// Package netprobe finds out whether a job can use the hosts' own network, in which its programs choose the ports.
+// Package netprobe finds out whether a job can use the hosts' own network, in which its programs choose the TCP ports.
 //
 // Run sends each host three requests: to listen on some ports, to try those of a few other hosts, and to close its own.
 // They travel through the daemons or, before there are any, through the agents of a boot.
 package netprobe
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -21,7 +20,8 @@ import (
 type Obstacle struct {
 	Reason string `json:"reason"`
 	Remedy string `json:"remedy"`
-	Fatal  bool   `json:"fatal,omitempty"` // otherwise only some programs fail
+
+	Uncertain bool `json:"-"` // the probe itself has failed
 }
 
 // Ask sends a request to the Host of a node.
@@ -38,7 +38,7 @@ type member struct {
 	Reply
 }
 
-// Run returns the worst obstacle on the nodes, or nil. It leaves out a minority that does not answer: the
+// Run returns an obstacle on the nodes, or nil. It leaves out a minority that does not answer: the
 // cluster deals with lost nodes.
 func Run(ctx context.Context, nodes []job.NodeID, ask Ask) *Obstacle {
 	id, all := rand.Text(), make([]member, len(nodes))
@@ -49,7 +49,7 @@ func Run(ctx context.Context, nodes []job.NodeID, ask Ask) *Obstacle {
 		all[i].Reply, err = ask(ctx, all[i].node, Request{ID: id, Op: opListen})
 		return err
 	})
-	all = askAll(ctx, all, replyMax+ReachMax, func(ctx context.Context, i int) error {
+	all = askAll(ctx, all, replyMax+connectMax, func(ctx context.Context, i int) error {
 		q := Request{ID: id, Op: opTry}
 		for _, k := range choosePeers(i, len(all)) {
 			for _, port := range all[k].Ports {
@@ -66,9 +66,9 @@ func Run(ctx context.Context, nodes []job.NodeID, ask Ask) *Obstacle {
 		return err
 	})
 	if 2*len(all) <= len(nodes) {
-		return &Obstacle{Reason: fmt.Sprintf("only %d of %d nodes answered the test of the network", len(all), len(nodes)), Remedy: "check their load"}
+		return &Obstacle{Reason: fmt.Sprintf("only %d of %d nodes answered the test of the network", len(all), len(nodes)), Remedy: "check their load", Uncertain: true}
 	}
-	return findWorst(all)
+	return findObstacle(all)
 }
 
 // askAll calls ask for all members at once, and returns those for which it succeeds.
@@ -94,30 +94,19 @@ func choosePeers(i, n int) (peers []int) {
 	return peers
 }
 
-func findWorst(all []member) (lesser *Obstacle) {
+func findObstacle(all []member) *Obstacle {
 	for _, m := range all {
 		if o := m.Lacks; o != nil {
-			return &Obstacle{Reason: fmt.Sprintf("on %s, %s", m.node, o.Reason), Remedy: o.Remedy, Fatal: true}
+			return &Obstacle{Reason: fmt.Sprintf("on %s, %s", m.node, o.Reason), Remedy: o.Remedy}
 		}
 		for _, p := range m.Blocked {
-			if !slices.ContainsFunc(all, func(o member) bool { return o.node == p.Node }) {
-				continue // it was lost meanwhile
-			}
-			o := &Obstacle{
-				Reason: fmt.Sprintf("%s does not reach %s at %s port %d (%s)", m.node, p.Node, p.Protocol, p.Addr.Port(), p.Why),
-				Remedy: "have the firewall pass all TCP and UDP ports above 1023 between the nodes", Fatal: p.Protocol == "tcp",
-			}
-			if o.Fatal {
-				return o
-			}
-			lesser = cmp.Or(lesser, o)
-		}
-		if first := all[0]; lesser == nil && m.Link != first.Link {
-			lesser = &Obstacle{
-				Reason: fmt.Sprintf("the network interface is %s on %s, but %s on %s", first.Link, first.node, m.Link, m.node),
-				Remedy: "choose nodes whose interfaces have the same name",
+			if slices.ContainsFunc(all, func(o member) bool { return o.node == p.Node }) { // else it was lost meanwhile
+				return &Obstacle{
+					Reason: fmt.Sprintf("%s does not reach %s at TCP port %d (%s)", m.node, p.Node, p.Addr.Port(), p.Why),
+					Remedy: "have the firewall pass all TCP ports above 1023 between the nodes",
+				}
 			}
 		}
 	}
-	return lesser
+	return nil
 }

@@ -14,33 +14,27 @@ import (
 
 func TestRun(t *testing.T) {
 	errLost := errors.New("lost")
-	block := func(protocol string, to job.NodeID, q Request, r *Reply) {
+	block := func(to job.NodeID, q Request, r *Reply) {
 		for _, p := range q.Ports {
-			if p.Node == to && p.Protocol == protocol {
+			if p.Node == to {
 				r.Blocked = append(r.Blocked, p)
 			}
 		}
 	}
 	for name, c := range map[string]struct {
-		change func(job.NodeID, Request, *Reply) error
-		want   string
-		fatal  bool
+		change    func(job.NodeID, Request, *Reply) error
+		want      string
+		uncertain bool
 	}{
-		"healthy": {change: func(job.NodeID, Request, *Reply) error { return nil }},
-		"UDP":     {want: "n1 does not reach n3 at udp", change: func(_ job.NodeID, q Request, r *Reply) error { block("udp", "n3", q, r); return nil }},
-		"TCP outweighs UDP": {want: "n2 does not reach n1 at tcp", fatal: true, change: func(_ job.NodeID, q Request, r *Reply) error {
-			block("udp", "n3", q, r)
-			block("tcp", "n1", q, r)
-			return nil
-		}},
-		"interfaces": {want: "is n1 on n1, but n2 on n2", change: func(n job.NodeID, _ Request, r *Reply) error { r.Link = string(n); return nil }},
+		"healthy":  {change: func(job.NodeID, Request, *Reply) error { return nil }},
+		"firewall": {want: "n1 does not reach n3", change: func(_ job.NodeID, q Request, r *Reply) error { block("n3", q, r); return nil }},
 		"a lost node is no firewall": {change: func(n job.NodeID, q Request, r *Reply) error {
-			if block("tcp", "n3", q, r); n == "n3" && q.Op == opClose {
+			if block("n3", q, r); n == "n3" && q.Op == opClose {
 				return errLost
 			}
 			return nil
 		}},
-		"no answers": {want: "only 0 of 3", change: func(_ job.NodeID, q Request, _ *Reply) error {
+		"no answers": {want: "only 0 of 3", uncertain: true, change: func(_ job.NodeID, q Request, _ *Reply) error {
 			return map[string]error{opClose: errLost}[q.Op]
 		}},
 	} {
@@ -53,7 +47,7 @@ func TestRun(t *testing.T) {
 			err = errors.Join(err, c.change(n, q, &r))
 			return r, err
 		})
-		if (got == nil) != (c.want == "") || got != nil && (!strings.Contains(got.Reason, c.want) || got.Fatal != c.fatal) {
+		if (got == nil) != (c.want == "") || got != nil && (!strings.Contains(got.Reason, c.want) || got.Uncertain != c.uncertain) {
 			t.Errorf("%s: %+v, want %q", name, got, c.want)
 		}
 		for n, h := range hosts {
