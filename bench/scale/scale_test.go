@@ -162,7 +162,9 @@ func wide() Model {
 
 func TestWideJobLosesNoLease(t *testing.T) {
 	tier.Engine(t)
-	r := simulate(t, wide(), 1024, 1)
+	m := wide()
+	m.PutBytes *= 2 // job.MaxRanks lets only half of the ranks publish an address
+	r := simulate(t, m, 1024, 1)
 	if r.Ends != 128*26 || r.MS[Pair] == 0 || len(r.Late) > 0 {
 		t.Errorf("%d ends a node, late %v, figures %v", r.Ends, r.Late, r.MS)
 	}
@@ -184,8 +186,6 @@ func TestLeaderBytesIgnoreConnections(t *testing.T) {
 func TestPairingIsMeasured(t *testing.T) {
 	if c, err := measurePairing(); err != nil || c.SumNS <= 0 || c.ExchangeNS <= 0 || c.Bytes < 50 || c.Bytes > 150 {
 		t.Errorf("%+v, %v", c, err)
-	} else {
-		t.Logf("%+v", c)
 	}
 }
 

@@ -313,7 +313,7 @@ func (e *end) state() uint8 {
 	return e.tcp.State
 }
 
-// Marks returns the state of every connection as the leader needs it: the addresses and states after
+// Marks returns the state of every connection as pairing needs it: the addresses and states after
 // Scan, also the sequence numbers and queue lengths after CaptureSend and CaptureRecv.
 func (set *Set) Marks() []Mark {
 	marks := make([]Mark, 0, len(set.ends))
