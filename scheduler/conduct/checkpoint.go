@@ -1,7 +1,6 @@
 package conduct
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -30,9 +29,7 @@ type checkpoint struct {
 	begun    time.Duration
 	stepped  time.Duration // when the op under way began
 	wrote    time.Duration
-	podsPair bool                             // all pods can pair their connections among themselves
-	sum      uint64                           // of their podapi.PhaseReply.Sum
-	marks    map[job.PodIndex]json.RawMessage // without podsPair
+	pairing  pairing
 	images   map[job.PodIndex]*imageCopies
 	memory   int64 // of all pods
 	full     bool  // a node has no room for an image
@@ -132,7 +129,7 @@ func (c *conductor) beginEpoch(verbs []Verb, m *move) {
 	c.l.attempt++
 	r := &checkpoint{
 		scope: &scope{}, attempt: c.l.attempt, begun: c.l.now, phase: "begin", times: map[string]float64{},
-		marks: map[job.PodIndex]json.RawMessage{}, images: map[job.PodIndex]*imageCopies{}, verbs: verbs, move: m,
+		images: map[job.PodIndex]*imageCopies{}, verbs: verbs, move: m,
 	}
 	c.ckpt, c.schedule.at = r, 0
 	cmd := scheduler.BeginEpoch{Job: c.id, Incarnation: c.inc, Term: c.l.term, Attempt: r.attempt}
@@ -193,12 +190,13 @@ func stepName(op podapi.Op) string {
 func kernelTime(bytes int64) time.Duration { return time.Duration(bytes>>30) * time.Second }
 
 func (c *conductor) freeze(r *checkpoint) {
-	r.frozen, r.froze, r.podsPair = true, c.l.now, true
+	r.frozen, r.froze = true, c.l.now
 	leaving, _ := c.l.st.Departing(c.j)
 	c.locked = false
 	var most int64 // all pods wait as long as the largest may take
 	frozen := func(_ job.PodIndex, rep *podapi.PhaseReply) {
-		most, r.podsPair = max(most, rep.Bytes), r.podsPair && rep.Pairs
+		most = max(most, rep.Bytes)
+		r.pairing.noteFreeze(rep)
 	}
 	c.step(r, podapi.OpFreeze, c.l.cfg.FreezeMax, nil, frozen, func() {
 		limit := c.l.cfg.FreezeMax + kernelTime(most)
@@ -207,37 +205,29 @@ func (c *conductor) freeze(r *checkpoint) {
 		}
 		locks := func(_ job.PodIndex, rep *podapi.PhaseReply) { c.locked = c.locked || rep.Locks }
 		c.step(r, podapi.OpCaptureSend, limit, keep, locks, func() {
-			pairs := func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Pairs = r.podsPair }
-			c.step(r, podapi.OpCaptureRecv, limit, pairs, func(p job.PodIndex, rep *podapi.PhaseReply) {
-				r.marks[p], r.sum, r.memory = rep.Marks, r.sum+rep.Sum, r.memory+rep.Bytes
+			c.step(r, podapi.OpCaptureRecv, limit, r.pairing.fillCapture, func(p job.PodIndex, rep *podapi.PhaseReply) {
+				r.pairing.noteCapture(p, rep)
+				r.memory += rep.Bytes
 				if rep.Bytes > r.kept {
 					r.backing, r.kept = rep.Backing, rep.Bytes
 				}
-			}, func() { pairConnections(c, r) })
+			}, func() { c.resume(r) })
 		})
 	})
 }
 
-// pairConnections has the two ends of every connection matched, and resumes the pods. No pod resumes before all are
-// paired, as it may then wait for a peer to settle bytes in flight.
-func pairConnections(c *conductor, r *checkpoint) {
-	switch {
-	case r.podsPair && r.sum == 0:
-		c.resume(r, nil)
-	case r.podsPair:
-		c.step(r, podapi.OpPair, c.l.cfg.FreezeMax, nil, nil, func() { c.resume(r, nil) })
-	default:
-		peers, err := c.l.cfg.Pair(r.marks)
-		if err != nil {
-			x, ok := err.(interface{ Retry() bool }) //nolint:errorlint // what the pairing itself returns
-			c.failCheckpoint(r, err.Error(), ok && x.Retry())
-			return
-		}
-		c.resume(r, peers)
+// resume ends the stall. No pod resumes before all are paired, as it may wait for a peer to settle bytes in flight.
+func (c *conductor) resume(r *checkpoint) {
+	if r.pairing.sum != 0 && r.phase != podapi.OpPair {
+		c.step(r, podapi.OpPair, c.l.cfg.FreezeMax, nil, nil, func() { c.resume(r) })
+		return
 	}
-}
-
-func (c *conductor) resume(r *checkpoint, peers map[job.PodIndex]json.RawMessage) {
+	peers, err := r.pairing.findPeers(c.l.cfg.Pair)
+	if err != nil {
+		x, ok := err.(interface{ Retry() bool }) //nolint:errorlint // what the pairing itself returns
+		c.failCheckpoint(r, err.Error(), ok && x.Retry())
+		return
+	}
 	if r.move != nil {
 		c.step(r, podapi.OpResume, c.l.cfg.FreezeMax, func(p job.PodIndex, q *podapi.PhaseRequest) {
 			q.Peers = peers[p]
