@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"time"
 
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
@@ -18,6 +19,8 @@ type exchange struct {
 	puts    []map[string]string      // by pod
 	waiting map[conduct.Ticket]*host // arrivals without an answer
 	last    conduct.Ticket
+
+	decoders servers // the share of the leader's cores that arrivals may take
 }
 
 // exchangeAddresses has all pods arrive at the barrier. The addresses differ in 40 digits, about as those of UCX do.
@@ -26,7 +29,7 @@ func (s *sim) exchangeAddresses() {
 		return
 	}
 	rnd, alike := rand.New(rand.NewPCG(1, 1)), strings.Repeat("0", s.model.PutBytes) //nolint:gosec // has to be repeatable
-	s.pmi = exchange{waiting: map[conduct.Ticket]*host{}, last: 1}
+	s.pmi = exchange{waiting: map[conduct.Ticket]*host{}, last: 1, decoders: make(servers, max(s.model.Cores/2, 1))}
 	for _, p := range s.state.Jobs[theJob].Pods {
 		puts := make(map[string]string, len(p.Ranks))
 		for _, r := range p.Ranks {
@@ -55,10 +58,20 @@ func (s *sim) arrive(p job.PodIndex, b pmi.Barrier) {
 	from := s.hosts[j.Pods[p].Node]
 	f := podapi.Barrier{Header: podapi.Header{Job: theJob, Incarnation: j.Incarnation}, Pod: p, Seq: b.Seq, Puts: b.Puts, Again: b.Again}
 	s.open++
-	s.send(from, s.leader, size(f), func() {
+	s.sendArrival(from, size(f), func() {
 		s.pmi.last++
 		s.pmi.waiting[s.pmi.last] = from
 		s.step(conduct.Barrier{Ticket: s.pmi.last, Barrier: f})
+	})
+}
+
+// sendArrival is send to the leader, which decodes only a few arrivals at a time.
+func (s *sim) sendArrival(from *host, bytes int, then func()) {
+	message, coding := duration(s.model.MessageUS, time.Microsecond), s.coding(bytes)
+	decode := func() { s.at(s.pmi.decoders.take(s.now, coding)-coding, func() { s.compute(s.leader, coding, then) }) }
+	s.count(from, s.leader, bytes)
+	s.compute(from, message+coding, func() {
+		s.carry(from, s.leader, bytes+envelope, func() { s.compute(s.leader, message, decode) })
 	})
 }
 

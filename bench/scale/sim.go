@@ -145,6 +145,7 @@ func newSim(m Model, nodes int) *sim {
 	s.model, s.leader = m, s.order[0]
 	s.now = time.Second // the cores take the time 0 for never
 	s.core = conduct.NewLeader(conduct.Config{}, 1, s.now)
+	s.step(conduct.Committed{State: s.state}) // or it would take the job for a former leader's, and ask all pods for their barriers
 	s.observer = membership.NewObserver(s.leader.id, names)
 	s.every(s.now, nodeapi.LeaseRenew, func() { timed(&s.idle, s.leases) })
 	if !m.Shared { // else the cost is in the measured work

@@ -2,8 +2,12 @@ package lead
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
+	"net/http"
+	"runtime"
 	"sync"
 
 	"github.com/lampause/lampause/internal/apierror"
@@ -13,6 +17,31 @@ import (
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler/conduct"
 )
+
+// serveBarriers takes arrivals at PMI barriers. All pods send their ranks' addresses at once, so only half of the cores
+// decode these, and the others stay free for leases.
+func (l *Lead) serveBarriers() http.HandlerFunc {
+	decoding := make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))
+	return func(w http.ResponseWriter, r *http.Request) {
+		var arrival podapi.Barrier
+		body, err := io.ReadAll(io.LimitReader(r.Body, nodeapi.MaxBody))
+		if err == nil {
+			decoding <- struct{}{}
+			err = json.Unmarshal(body, &arrival)
+			<-decoding
+		}
+		if err != nil {
+			apierror.Write(w, apierror.New(apierror.Malformed, "malformed request body: %w", err))
+			return
+		}
+		out, err := l.barrier(r.Context(), arrival)
+		if err != nil {
+			apierror.Write(w, err)
+			return
+		}
+		nodeapi.WriteJSON(w, out)
+	}
+}
 
 // meeting is the outcome of a PMI barrier.
 type meeting struct {

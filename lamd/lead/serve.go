@@ -23,7 +23,7 @@ func (l *Lead) Routes(mux *http.ServeMux) {
 	nodeapi.Answer(mux, "POST /v1/anew", l.anew)
 	nodeapi.Answer(mux, "POST /v1/lease", l.lease)
 	nodeapi.Answer(mux, "POST /v1/former", l.serveFormer)
-	nodeapi.Answer(mux, "POST /v1/fence", l.barrier)
+	mux.Handle("POST /v1/fence", l.serveBarriers())
 }
 
 // report takes a daemon's news of a pod.
