@@ -85,7 +85,7 @@ func TestPairGivesOtherEnds(t *testing.T) {
 	dead := m(a, "10.0.0.9:9", stateCloseWait, 1, 0, 1)
 	got, err := Pair(pods{0: {ab, dead, ac}, 1: {ba}, 2: {ca}})
 	must(t, err)
-	if d := cmp.Diff(pods{0: {ba, ca}, 1: {ab}, 2: {ac}}, got); d != "" {
+	if d := cmp.Diff(pods{0: {ba, ca}, 1: {ab}, 2: {ac}}, got, cmp.AllowUnexported(Mark{})); d != "" {
 		t.Fatal(d)
 	}
 }
@@ -107,7 +107,7 @@ func TestMatch(t *testing.T) {
 	objects, err := json.Marshal([]Mark{ab})
 	must(t, err)
 	for _, form := range []json.RawMessage{text(ab), objects} {
-		if back, err := DecodeMarks(form); err != nil || !json.Valid(form) || !cmp.Equal(back, []Mark{ab}) {
+		if back, err := DecodeMarks(form); err != nil || !json.Valid(form) || !cmp.Equal(back, []Mark{ab}, cmp.AllowUnexported(Mark{})) {
 			t.Errorf("%s: %v, %v", form, back, err)
 		}
 	}

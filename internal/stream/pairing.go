@@ -2,7 +2,6 @@ package stream
 
 import (
 	"encoding/binary"
-	"errors"
 	"maps"
 	"net/netip"
 	"slices"
@@ -129,22 +128,24 @@ func (p *Pairing) Compare(theirs Route, sum uint64) (marks []Mark, cancels bool)
 	return r.marks, false
 }
 
-// Accept pairs the ends on one of the pod's Routes with the marks that Compare has returned in the other pod. It leaves
-// the obstacles of that pod's ends to its own Accept, which has to see them before the checkpoint is abandoned.
+// Accept pairs the ends on one of the pod's Routes with the marks that Compare has returned in the other pod. Each pod
+// refuses only its own ends, for which it can prepare the next try.
 //
 // Expected errors: those of Pair.
 func (p *Pairing) Accept(route Route, theirs []Mark) error {
-	r := p.routes[route]
-	peers, err := Pair(map[job.PodIndex][]Mark{0: r.marks, 1: theirs})
-	r.exchanged, r.peers = true, peers[0]
-	isOurs := func(o Obstacle) bool {
-		of, _ := routeOf(o.Flow)
-		return of == route
+	r, others := p.routes[route], byOurFlow(theirs)
+	r.exchanged, r.peers = true, theirs
+	var refused []Obstacle
+	for _, m := range r.marks {
+		peer, paired := others[m.Flow]
+		if why := check(m, peer, paired); why != "" {
+			refused = append(refused, obstacle(m, why))
+		}
 	}
-	if refusal := (*Refusal)(nil); errors.As(err, &refusal) && !slices.ContainsFunc(refusal.Obstacles, isOurs) {
-		return nil
+	if len(refused) > 0 {
+		return &Refusal{Obstacles: refused}
 	}
-	return err
+	return nil
 }
 
 // Peers returns the marks for Settle and Trim.

@@ -78,7 +78,7 @@ func (p *pairer) pairAll(ctx context.Context, h podapi.Header, book []job.PodAdd
 	if pairing == nil {
 		return fmt.Errorf("attempt %d has captured no connections to pair", h.Attempt)
 	}
-	g, ctx := errgroup.WithContext(ctx)
+	var g errgroup.Group // a refusal cancels no other route, so that one try finds all ends without a peer
 	g.SetLimit(pairsAtOnce)
 	for _, route := range pairing.Routes() {
 		g.Go(func() error { return p.pairRoute(ctx, h, pairing, route, podsAt(book, route.Remote)) })
