@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream"
 )
@@ -134,6 +135,7 @@ func readDescriptor(dir *procfs.Descriptors, num int) (d descriptor, err error) 
 	if d.info, err = dir.Info(num); err != nil {
 		return d, err
 	}
+	progress.Made()
 	d.Num, d.CloExec = num, d.info.Flags&unix.O_CLOEXEC != 0
 	d.locks, err = fdkind.HeldLocks(d.info)
 	return d, err

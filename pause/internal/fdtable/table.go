@@ -17,6 +17,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -185,6 +186,7 @@ func readDescriptors(ctx context.Context, p *fdkind.Process) ([]*fdkind.Descript
 		}
 		o := &fdkind.Descriptor{P: p, Num: num}
 		o.Link, o.Info, err = dir.Read(num, &o.Stat)
+		progress.Made()
 		if err == nil && o.IsTerminal() && o.Info.Flags&unix.O_CLOEXEC != 0 { // or so /proc says
 			var closes bool
 			if closes, err = process.ClosesOnExec(ctx, p.Frozen, num); !closes {
