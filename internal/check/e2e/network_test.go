@@ -91,7 +91,7 @@ func TestNetworkWithoutInterception(t *testing.T) {
 	m := switchOn(t, ordinaryUser(), 2)
 	sitetest.Imitate(t, "rules")
 	const script = `lam boot --launcher "$0" -H h1,h2; trap 'lam halt --purge' EXIT; mpirun --files seek -n 2 -ppn 1 ring 2`
-	r := m.startCommand(2*time.Minute, "/usr/bin/env", append(sitetest.Under(), "sh", "-ec", script, m.launcher)...)
+	r := m.startCommand(2*time.Minute, "/bin/sh", "-ec", script, m.launcher)
 	if r.endsWith(0); !strings.Contains(r.err.String(), "as on h1, another program has the seccomp listener") {
 		t.Errorf("mpirun says:\n%s", r.err.String())
 	}
