@@ -78,7 +78,7 @@ func (m *machines) besiege(n int) {
 		m.t.Fatal(err)
 	}
 	forged := forgedIdentity(m.t)
-	tried := 0
+	tried, supervisorMayListen := 0, m.u.cred != nil
 	for line := range strings.Lines(string(ports)) {
 		f := strings.Fields(line) // tcp LISTEN 0 128 0.0.0.0:22 0.0.0.0:*
 		port := f[4][strings.LastIndex(f[4], ":")+1:]
@@ -90,7 +90,10 @@ func (m *machines) besiege(n int) {
 			continue
 		}
 		if !ofRank && !slices.Contains([]string{"7946", "7947", "7948", "7949"}, port) {
-			m.t.Errorf("h%d listens where docs/admin.md does not say: %s", n, line)
+			if !supervisorMayListen || f[0] != "tcp" {
+				m.t.Errorf("h%d listens where docs/admin.md does not say: %s", n, line)
+			}
+			supervisorMayListen = false // it has one port, by which other pods test the network
 		}
 		for _, as := range []*tls.Config{nil, forged} {
 			if as != nil && f[0] == "udp" {
