@@ -27,10 +27,7 @@ func TestKillsInHostNetwork(t *testing.T) {
 			parts := strings.Split(name, "+")
 			sitetest.Imitate(t, parts[1:]...)
 			users := usersHere(t)
-			m := switchOn(t, users[len(users)-1], 5)
-			if out, err := m.bootHosts("-H", "h1,h2,h3,h4,h5", "--spares", "2"); err != nil {
-				t.Fatalf("%v\n%s", err, out)
-			}
+			m := fourHosts(t, users[len(users)-1])
 			defer func() {
 				if t.Failed() { // while the machines are there
 					m.showLogs()
@@ -45,14 +42,11 @@ func TestKillsInHostNetwork(t *testing.T) {
 			m.killAndRecover(id, 1, supervisor, true)
 			m.killAndRecover(id, 0, supervisor, true)
 			m.killAndRecover(id, 2, supervisor+"|"+daemon, true)
+			m.endWithoutDaemon(id, supervisor, daemon)
 			if parts[0] == "ranks" {
 				m.killAndRecover(id, 1, "^[^ ]*rounds ", true)
 				m.killAndRecover(id, 1, "^[^ ]* podinit", true)
 			}
-			// No daemon returns, so pod-init has to end the pod by itself.
-			host := m.nodeOf(id, 1)
-			m.killAndRecover(id, 1, supervisor+"|"+daemon+"|lamd host$", true)
-			m.do("! nsenter --target $(cat $dir/%s.pid) --pid --mount pgrep -f 'rounds|podinit'", host)
 			for line := range strings.Lines(r.out.String() + r.err.String()) {
 				if line != "connected\n" && !strings.HasPrefix(line, "mpirun: ") {
 					t.Errorf("a kill has added the line %q", line)
@@ -67,6 +61,19 @@ func TestKillsInHostNetwork(t *testing.T) {
 			}
 		})
 	}
+}
+
+// endWithoutDaemon kills a supervisor while its daemon is stopped: pod-init has to end the pod by itself.
+func (m *machines) endWithoutDaemon(id job.ID, supervisor, daemon string) {
+	m.t.Helper()
+	m.must("lam", "checkpoint", id.String())
+	host, before := m.nodeOf(id, 2), m.job(id).Recoveries
+	const there = "nsenter --target $(cat $dir/%s.pid) --pid --mount "
+	m.do(there+"pkill -STOP -f '%s'", host, daemon)
+	m.kill(host, supervisor)
+	m.do(there+`timeout 60 sh -c 'while pgrep ^rounds; do sleep 0.1; done'`, host)
+	m.do(there+"pkill -CONT -f '%s'", host, daemon)
+	m.await(time.Minute, "the recovery", func() bool { return m.job(id).Recoveries > before })
 }
 
 // killAndRecover kills processes on the host of a pod. Only that host may be blamed, and with inPlace the other pods must be
