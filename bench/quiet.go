@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -36,7 +37,8 @@ func (p networkPart) quiet(ctx context.Context, _ int) error {
 		return s.ticking(load{network: job.NetworkHost}, 2*pairs, pairs, words, func(ctx context.Context, j *churning) error {
 			for i, moment := range moments {
 				if i == len(moments)-1 {
-					if _, err := j.restarted(ctx); err != nil {
+					_, err := j.restarted(ctx)
+					if err = errors.Join(err, pause(ctx, 2*time.Second)); err != nil { // the pods drop the guards that they do not need
 						return err
 					}
 				}
@@ -91,7 +93,7 @@ func countCalls(threads []int, work func() error) (sum uint64, _ error) {
 	var tests []string
 	for _, nr := range []int{
 		unix.SYS_FUTEX, unix.SYS_NANOSLEEP, unix.SYS_CLOCK_NANOSLEEP, unix.SYS_SCHED_YIELD, unix.SYS_EPOLL_PWAIT, unix.SYS_WAIT4,
-		unix.SYS_GETPID, unix.SYS_TGKILL, unix.SYS_RT_SIGRETURN, // by which Go preempts
+		unix.SYS_TGKILL, unix.SYS_RT_SIGRETURN, // by which Go preempts
 	} {
 		tests = append(tests, fmt.Sprint("id != ", nr))
 	}

@@ -42,7 +42,7 @@ func (t *Table) translate(o *fdkind.Descriptor) {
 	path, container := t.Containers.OpenFile(o.Info.MountID, o.Link, &o.Stat)
 	regular, only := o.Format() == unix.S_IFREG, image.ContainerOnly(path)
 	reads := o.Info.Flags&unix.O_ACCMODE == unix.O_RDONLY
-	if o.P.PID != os.Getpid() && (o.Format() == unix.S_IFDIR || regular && (only || reads && path != o.Link)) {
+	if (o.Format() == unix.S_IFDIR || regular && (only || reads && path != o.Link)) && o.P.PID != os.Getpid() {
 		o.Container = container
 	}
 	if only && o.Container == 0 && (!regular || o.Stat.Nlink > 0) {
