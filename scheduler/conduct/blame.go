@@ -10,6 +10,7 @@ import (
 // blame tells the cause of a failure from its consequences. In the hosts' network, programs can see the death of another
 // node, and fail, before the leader knows of it.
 type blame struct {
+	c        *conductor
 	vanished []job.PodIndex // those of conductor.gone that are not merely torn
 	asked    bool
 	open     int // questions of awaitPods
@@ -17,7 +18,8 @@ type blame struct {
 
 // awaitPods reports whether the verdict must wait, as some pod has yet to show that it is alive. The wait outlasts the
 // detection of a dead node, whose recovery voids the failure.
-func (b *blame) awaitPods(c *conductor) bool {
+func (b *blame) awaitPods() bool {
+	c := b.c
 	if !c.j.Spec.InHostNetwork() || len(c.j.Pods) < 2 || len(b.vanished) > 0 {
 		return false
 	}
@@ -38,7 +40,8 @@ func (b *blame) awaitPods(c *conductor) bool {
 
 // dropConsequences leaves the verdict only the vanished pods, or else the killed ranks, if there are any. The recovery
 // finds out which other pods cannot be rolled back.
-func (b *blame) dropConsequences(c *conductor) {
+func (b *blame) dropConsequences() {
+	c := b.c
 	switch killed := slices.DeleteFunc(slices.Clone(c.bad), func(r job.Rank) bool { return !c.killed(c.exits[r]) }); {
 	case !c.j.Spec.InHostNetwork():
 	case len(b.vanished) > 0:

@@ -15,7 +15,7 @@ import (
 // forgetEnds drops what was known of ends of ranks: a rollback undoes them.
 func (c *conductor) forgetEnds() {
 	c.exits, c.bad, c.gone, c.why, c.goneWhy, c.hold = map[job.Rank]job.Exit{}, nil, nil, "", "", 0
-	c.alien, c.silence.said, c.blame = map[job.Rank]string{}, nil, blame{}
+	c.alien, c.silence.said, c.blame = map[job.Rank]string{}, nil, blame{c: c}
 	c.promotion.torn, c.overruns, c.findings, c.noInput = false, nil, nil, ""
 }
 
@@ -190,11 +190,11 @@ func (c *conductor) judge() {
 			}
 		}
 	}
-	if c.blame.awaitPods(c) {
+	if c.blame.awaitPods() {
 		c.hold = c.l.now + c.l.cfg.CrashHold
 		return
 	}
-	c.blame.dropConsequences(c)
+	c.blame.dropConsequences()
 	c.verdict()
 }
 

@@ -97,7 +97,7 @@ func (w *watched) tell(ev Event) {
 		case KillPod:
 			d = Done{Ref: a.Ref}
 		case Call:
-			d = Done{Ref: a.Ref, Reply: &podapi.PhaseReply{Written: &job.Written{Digest: "d"}}}
+			d = Done{Ref: a.Ref, Reply: &podapi.PhaseReply{Written: &job.Written{Digest: "d"}, Pairs: a.Request.Op == podapi.OpStop}}
 		case Copy:
 			d = Done{Ref: a.Ref}
 		case Seal:
