@@ -16,6 +16,8 @@ type Call struct {
 	kernel.Announced
 	// Thread makes the call.
 	Thread Thread
+	// PassesFDs says that the kernel carries out TakeFD and GiveFD, so that neither has to stop the caller.
+	PassesFDs bool
 
 	layer   *Layer
 	sys     *kernel.Sys

@@ -15,9 +15,6 @@ func (c *Call) TakeFD(number int) (int, error) { return c.layer.backend.takeFD(c
 // Precondition: Commit.
 func (c *Call) GiveFD(fd int, cloexec bool) { c.layer.backend.giveFD(c, fd, cloexec) }
 
-// PassesFDs reports whether the kernel carries out TakeFD and GiveFD, so that neither has to stop the caller.
-func (c *Call) PassesFDs() bool { return c.calls.seccomp != nil && !c.calls.Interruptible() }
-
 // Opening describes a call that opens a file or socket, whose descriptor is to have a number that filters know. Its
 // functions must use the Call that they get, which may be a repetition.
 type Opening struct {

@@ -17,7 +17,7 @@ const LookEvery = 10 * time.Millisecond
 // Precondition: neither Commit nor EnsureProgress.
 func (c *Call) Detach() *Call {
 	c.layer.answering.Add(1)
-	return &Call{Announced: c.Announced, Thread: Thread{ID: c.Thread.ID}, layer: c.layer, calls: c.calls}
+	return &Call{Announced: c.Announced, Thread: Thread{ID: c.Thread.ID}, PassesFDs: c.PassesFDs, layer: c.layer, calls: c.calls}
 }
 
 // Close releases a call that has ended. Handlers close only the result of Detach.

@@ -86,7 +86,7 @@ func (l *Layer) work(ready chan<- error, begin <-chan struct{}) {
 				return // init ends
 			}
 			l.answering.Add(1)
-			c.Thread.ID = int(c.TID)
+			c.Thread.ID, c.PassesFDs = int(c.TID), c.calls.seccomp != nil && !c.calls.Interruptible()
 			turn := l.turns.received()
 			l.dispatch(c)
 			c.Close()

@@ -18,6 +18,7 @@ type message struct {
 	Request *Request
 	Reply   *Reply
 	Cancel  bool
+	HasFD   bool // the kernel drops a descriptor for which the receiver has no room
 }
 
 // maxMessage bounds an encoded message, in bytes.
@@ -69,6 +70,7 @@ func (l *line) send(m *message, fd int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.encoded.Reset()
+	m.HasFD = fd >= 0
 	if err := l.out.Encode(m); err != nil {
 		return err
 	}

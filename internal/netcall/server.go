@@ -81,7 +81,11 @@ func (s *session) serve(ctx context.Context, handle func(*Call)) {
 			c := &Call{Request: *m.Request, Socket: fd, id: m.ID, session: s, committed: make(chan struct{})}
 			c.ctx, c.cancel = context.WithCancel(ctx) //nolint:fatcontext // one for each call
 			s.open.Store(c.id, c)
-			handle(c)
+			if m.HasFD && fd < 0 {
+				c.Fail(unix.ENOBUFS)
+			} else {
+				handle(c)
+			}
 			continue
 		}
 		found, _ := s.open.Load(m.ID)

@@ -73,17 +73,21 @@ func (q *Queues) addPlaceholder(listener int, cookie uint64) (full bool, err err
 		return false, errors.Join(err, unix.Close(fd))
 	}
 	f.local, _ = kernel.AddrOf(unix.Getsockname(fd)) // it is a TCP socket
-	// The length of the queue shows whether these have worked. TCP_DEFER_ACCEPT waits for the byte.
+	// The byte shows whether the handshake has worked, and TCP_DEFER_ACCEPT waits for it.
 	_, _ = q.sys.Poll(fd, unix.POLLOUT, int(pollSlice.Milliseconds()))
-	_, _ = q.sys.Send(fd, []byte{0})
+	sent, _ := q.sys.Send(fd, []byte{0})
 	_, _ = q.sys.Poll(listener, unix.POLLIN, 2)
 	p := &placeholder{file: os.NewFile(uintptr(fd), "placeholder")} //nolint:gosec // a descriptor
 	after, err := q.sys.TCPInfo(listener)
-	if err == nil && after.Unacked > before.Unacked {
+	shared, sharedErr := q.sys.SockInt(listener, unix.SOL_SOCKET, unix.SO_REUSEPORT)
+	if err = errors.Join(err, sharedErr); err == nil && sent > 0 && (shared == 0 || after.Unacked > before.Unacked) {
 		p.listener = cookie
 	}
 	q.placeholders[f] = p
 	go q.watchPlaceholder(f, p) // ends with the placeholder
+	if sent <= 0 {
+		err = errors.Join(err, fmt.Errorf("connect to %v: %w", f.remote, unix.ENOTCONN))
+	}
 	return false, err
 }
 

@@ -35,8 +35,7 @@
 //	launch    pod-init and the ranks: start, signals, how they ended
 //	stdio     what the ranks write and read
 //	network   the pod's link; what it keeps from leaving the pod
-//	hostnet   in its place, where the pod has no network namespace
-//	sockets   the socket calls that pod-init passes on
+//	hostnet   in its place, where the pod has no network namespace; accept(2) in any network
 //	mpi       what is known of the ranks' MPI library
 //	lease     whether the ranks may compute
 //	record    what is reported of the ranks: events, exits

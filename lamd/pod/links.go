@@ -21,7 +21,6 @@ import (
 	"github.com/lampause/lampause/lamd/pod/mpi"
 	"github.com/lampause/lampause/lamd/pod/network"
 	"github.com/lampause/lampause/lamd/pod/record"
-	"github.com/lampause/lampause/lamd/pod/sockets"
 )
 
 // podLink connects a pod to the others: a network.Link, or a hostnet.Network. The former describes the methods.
@@ -46,7 +45,7 @@ func makeLink(s *supervisor, self job.PodAddress, out *os.File) (err error) {
 	holds := func() *launch.Holds { return s.procs.Holds }
 	if !spec.Spec.InHostNetwork() {
 		s.link, s.watch, s.lifelines = own, network.NewWatch(own, tell, s.log), newLifelines(self.Pod, own, holds, s.log)
-		s.sockets, err = sockets.NewServer(nil)
+		s.sockets, err = hostnet.NewServer(nil)
 		return err
 	}
 	var servers []netip.AddrPort
@@ -61,7 +60,7 @@ func makeLink(s *supervisor, self job.PodAddress, out *os.File) (err error) {
 	s.link = hostLink{podLink: s.onHost, lifelines: s.lifelines, rebuilt: spec.Restore}
 	s.watch = network.NewHostWatch(self, s.onHost.Book, s.lifelines, tell, s.log)
 	s.suffix = s.onHost.ForInit().Suffix
-	s.sockets, err = sockets.NewServer(s.onHost)
+	s.sockets, err = hostnet.NewServer(s.onHost)
 	return err
 }
 

@@ -39,7 +39,6 @@ import (
 	"github.com/lampause/lampause/lamd/pod/network"
 	"github.com/lampause/lampause/lamd/pod/phase"
 	"github.com/lampause/lampause/lamd/pod/record"
-	"github.com/lampause/lampause/lamd/pod/sockets"
 	"github.com/lampause/lampause/lamd/pod/stdio"
 	"github.com/lampause/lampause/process/wishes"
 )
@@ -71,7 +70,7 @@ type supervisor struct {
 	watch      *network.Watch
 	lifelines  *lifeline.Set
 
-	sockets *sockets.Server
+	sockets *hostnet.Server
 	onHost  *hostnet.Network // the link of a pod without a network namespace; else nil
 	suffix  string           // then it ends the names of abstract sockets
 	frozen  atomic.Bool      // a checkpoint has begun, ever

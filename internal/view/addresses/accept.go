@@ -71,7 +71,7 @@ func (c acceptCall) takeReply(reply netcall.Reply, fd int) {
 		return
 	}
 	// After only a stranger's connection, a program that may have polled must not be left waiting.
-	if reply.Errno == unix.EAGAIN || reply.Errno == unix.ECONNABORTED && (waited || !c.blocks()) {
+	if reply.Errno == unix.EAGAIN || reply.Errno == unix.ECONNABORTED && (waited || !isBlocking(c.socket)) {
 		c.retry()
 		return
 	}
@@ -95,14 +95,15 @@ func (c acceptCall) takeReply(reply netcall.Reply, fd int) {
 	c.GiveFD(fd, c.flags&unix.SOCK_CLOEXEC != 0)
 }
 
-func (c acceptCall) blocks() bool {
-	flags, _ := c.sys.FileFlags(c.socket) // it is open
+func isBlocking(fd int) bool {
+	var sys *kernel.Sys
+	flags, _ := sys.FileFlags(fd) // it is open
 	return flags&unix.O_NONBLOCK == 0
 }
 
 // retry continues a call that has found no connection.
 func (c acceptCall) retry() {
-	if !c.blocks() {
+	if !isBlocking(c.socket) {
 		c.finish(0, unix.EAGAIN)
 	} else if c.Uncommit() && c.Waits() {
 		c.committed = false

@@ -28,7 +28,7 @@ type socketCall struct {
 
 // start detaches the call, and begins its first step.
 func (c *socketCall) start(first func()) {
-	c.prompt = c.prompt && c.PassesFDs() && c.Thread.AsInit(c.fetchSocket) == nil
+	c.prompt = c.prompt && c.PassesFDs && c.Thread.AsInit(c.fetchSocket) == nil
 	c.Call = c.Detach()
 	c.steps.Add(1)
 	c.proceed(first)

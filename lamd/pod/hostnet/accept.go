@@ -8,9 +8,9 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// FindCaller asks the pods on the host from which a connection has come, by its real addresses. found gets nil for a stranger,
+// findCaller asks the pods on the host from which a connection has come, by its real addresses. found gets nil for a stranger,
 // and is not called if a pod is replaced first.
-func (n *Network) FindCaller(from, to netip.AddrPort, found func(*stream.Caller)) {
+func (n *Network) findCaller(from, to netip.AddrPort, found func(*stream.Caller)) {
 	self, book := n.place()
 	host := n.sources.findHost(from.Addr())
 	var askNext func(pods []job.PodAddress)

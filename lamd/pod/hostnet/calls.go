@@ -19,8 +19,8 @@ type call struct {
 	*netcall.Call
 }
 
-// Serve is the handler for netcall.Server.Serve, for all calls but accept(2).
-func (n *Network) Serve(q *netcall.Call) {
+// serveCall begins any call but accept(2).
+func (n *Network) serveCall(q *netcall.Call) {
 	c := &call{n, q}
 	if kind, _ := c.sys.SockInt(c.Socket, unix.SOL_SOCKET, unix.SO_TYPE); c.Op == netcall.Connect && kind == unix.SOCK_STREAM { // else make fails
 		c.connect()

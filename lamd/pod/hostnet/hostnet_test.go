@@ -19,7 +19,6 @@ import (
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/frames"
-	"github.com/lampause/lampause/lamd/pod/sockets"
 )
 
 // testPod plays pod-init for a pod on the loopback, whose only peer never answers.
@@ -40,7 +39,7 @@ func newTestPod(t *testing.T, private uint16) *testPod {
 		{IP: p.self, MAC: "a", Host: netip.MustParseAddr("127.0.0.1")}, {Pod: 1, IP: p.other, MAC: "b", Host: netip.MustParseAddr("127.0.0.2")},
 	}
 	p.Network = New(Config{Self: book[0], Book: book, Carry: frames.Config{Pod: dir, Lamd: dir}, Private: private, First: true, Warn: func(string) {}})
-	server, err := sockets.NewServer(p.Network)
+	server, err := NewServer(p.Network)
 	formattest.Must(t, err)
 	p.client, err = netcall.Dial(netcall.Line(server.File.Fd()), time.Millisecond)
 	formattest.Must(t, err)

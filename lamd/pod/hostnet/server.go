@@ -1,12 +1,9 @@
-// Package sockets serves the socket calls that pod-init intercepts. In every network it answers accept(2) from
-// stream.Queues; package hostnet has the other calls.
-package sockets
+package hostnet
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"net/netip"
 
 	"golang.org/x/sys/unix"
 
@@ -14,32 +11,27 @@ import (
 	"github.com/lampause/lampause/internal/stream"
 )
 
-// Network is that of a pod in the hosts' network, as hostnet.Network.
-type Network interface {
-	Serve(*netcall.Call)
-	FindCaller(from, to netip.AddrPort, found func(*stream.Caller))
-}
-
-// Server serves one pod. Safe for concurrent use.
+// Server serves the socket calls that pod-init intercepts. It answers accept(2) from stream.Queues, which a pod with a network
+// namespace needs, too. Safe for concurrent use.
 type Server struct {
 	*netcall.Server
 	Queues *stream.Queues
 
-	network Network
+	network *Network
 }
 
 // NewServer returns a server whose Queues have to go to the pod's stream.Streams. network is nil for a pod with a network
 // namespace.
 //
 // Expected errors: EMFILE.
-func NewServer(network Network) (*Server, error) {
+func NewServer(network *Network) (*Server, error) {
 	calls, err := netcall.NewServer()
 	if err != nil {
 		return nil, err
 	}
 	s := &Server{Server: calls, Queues: &stream.Queues{RequestAccepts: calls.RequestAccepts}, network: network}
 	if network != nil {
-		s.Queues.FindCaller = network.FindCaller
+		s.Queues.FindCaller = network.findCaller
 	}
 	return s, nil
 }
@@ -50,7 +42,7 @@ func (s *Server) Run(ctx context.Context) error {
 		if c.Op == netcall.Accept {
 			s.accept(c)
 		} else {
-			s.network.Serve(c)
+			s.network.serveCall(c)
 		}
 	})
 }
