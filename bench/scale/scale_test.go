@@ -161,7 +161,7 @@ func wide() Model {
 }
 
 func TestWideJobLosesNoLease(t *testing.T) {
-	tier.Engine(t)
+	tier.Cluster(t)
 	m := wide()
 	m.PutBytes *= 2 // job.MaxRanks lets only half of the ranks publish an address
 	r := simulate(t, m, 1024, 1)

@@ -77,9 +77,23 @@ type Reply struct {
 
 // Pod is what pod-init knows of the network from its start.
 type Pod struct {
-	netnames.Table
-	Suffix string // of lampause's abstract sockets in this pod
-	Guards bool   // the connections of MPI processes may get guards
+	netnames.Table `json:"table"`
+
+	Self   netip.Addr
+	All    []netip.Addr // of the job's pods; they stand in for a Table that is missing
+	Suffix string       // of lampause's abstract sockets in this pod
+	Guards bool         // the connections of MPI processes may get guards
+}
+
+// WithTable fills in a missing Table.
+func (p Pod) WithTable() Pod {
+	if p.Pods == nil {
+		p.Table = netnames.Table{Self: p.Self, Pods: map[netip.Addr]netip.Addr{}}
+		for _, a := range p.All {
+			p.Pods[a] = a
+		}
+	}
+	return p
 }
 
 // LoadsMPI reports whether a process has loaded the library of MPICH or Open MPI, or of an MPI that names its files like

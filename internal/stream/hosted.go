@@ -25,6 +25,7 @@ type Hosted struct {
 
 	self    netip.Addr // of the pod
 	buffers hostBuffers
+	streams *Streams
 	finder  kernel.TCPFinder
 	syn     uint32 // what the kernel counts as sent by a client that has only connected
 	guards  *guardSet
@@ -48,6 +49,9 @@ type dialing struct {
 // Caller is what a pod says of a connection that it has made.
 type Caller struct {
 	From, To netip.AddrPort // virtual
+
+	// Deprecated: It is ignored.
+	Deep bool
 }
 
 // OnHost returns Streams for a pod with the address self, in the network of its host, and their table. processes lists
@@ -60,7 +64,7 @@ func (s *Streams) OnHost(self netip.Addr, hosts Hosts, processes func() []int, g
 		return nil, nil, err
 	}
 	h := &Hosted{
-		promotions: o.promoted, self: self, sweepAt: sweepLeast,
+		promotions: o.promoted, streams: o, self: self, sweepAt: sweepLeast,
 		guards:    &guardSet{processes: processes, wanted: guarded, store: fdstore.New(s.sys)},
 		portTable: newPortTable(self),
 		dialed:    map[flow]*dialing{}, flows: map[flow]bool{}, udp: datagram.New(s.sys, self),
@@ -92,11 +96,11 @@ func (h *Hosted) At(host netip.Addr) {
 	h.host = host
 }
 
-// Connect begins a connection to the real address of a listener of the job, whose virtual address is to. guarded says whether
+// Dial begins a connection to the real address of a listener of the job, whose virtual address is to. guarded says whether
 // the function of that name accepts the caller.
 //
 // Expected errors: those of connect(2), with EINPROGRESS even if the socket blocks.
-func (h *Hosted) Connect(fd int, to, at netip.AddrPort, guarded bool) error {
+func (h *Hosted) Dial(fd int, to, at netip.AddrPort, guarded bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	result := h.dial(fd, at)
@@ -178,7 +182,7 @@ func (h *Hosted) Accepted(fd int, from, to netip.AddrPort, c Caller, guarded boo
 	defer h.mu.Unlock()
 	p, err := h.enter(fd, flow{c.To, c.From}, flow{to, from}, 0)
 	if err == nil && guarded {
-		_ = h.guard(p, fd) // as in Connect
+		_ = h.guard(p, fd) // as in Dial
 	}
 	return err
 }

@@ -58,7 +58,7 @@ func (p *hostedPod) listen() (fd int, at netip.AddrPort) {
 func (p *hostedPod) dial(to netip.AddrPort) int {
 	fd := p.keep(p.sys.Socket(-1, unix.AF_INET))
 	at, _ := p.Resolve(to)
-	if err := p.Connect(fd, netip.AddrPortFrom(at.Addr(), to.Port()), at, false); !errors.Is(err, unix.EINPROGRESS) {
+	if err := p.Dial(fd, netip.AddrPortFrom(at.Addr(), to.Port()), at, false); !errors.Is(err, unix.EINPROGRESS) {
 		formattest.Must(p.t, err)
 	}
 	return fd

@@ -65,6 +65,9 @@ func (s *Streams) WithQueues(q *Queues) *Streams {
 	return &w
 }
 
+// UseQueues is WithQueues for the Streams that OnHost has returned, before their first use.
+func (h *Hosted) UseQueues(q *Queues) { *h.streams = *h.streams.WithQueues(q) }
+
 // AfterCheck calls fn as soon as IsStranger is known.
 func (c *Queued) AfterCheck(fn func()) {
 	c.mu.Lock()
@@ -152,7 +155,7 @@ func (q *Queues) Leave(listener int, c *Queued) error {
 	return q.updatePlaceholder(listener, c.listener)
 }
 
-// Take removes a connection, after AfterCheck. guarded is as for Hosted.Connect.
+// Take removes a connection, after AfterCheck. guarded is as for Hosted.Dial.
 //
 // Expected errors: ECONNABORTED if it was a stranger's, and is reset; EAGAIN if another call has taken it.
 func (q *Queues) Take(listener int, c *Queued, guarded bool) (got Accepted, err error) {
@@ -197,7 +200,7 @@ func (q *Queues) handOver(c *Queued, guarded bool) (Accepted, error) {
 	}
 	if q.markQueued(c, false); c.promoted != nil && guarded {
 		q.hosted.mu.Lock()
-		_ = q.hosted.guard(c.promoted, fd) // as in Hosted.Connect
+		_ = q.hosted.guard(c.promoted, fd) // as in Hosted.Dial
 		q.hosted.mu.Unlock()
 	}
 	_ = errors.Join(c.file.Close(), q.files.Trim()) // the duplicate is what counts

@@ -208,7 +208,7 @@ func (set *Set) list(ctx context.Context, procs []Process) ([]place, error) {
 
 func (s *Streams) descriptorsOf(p Process) (found []Descriptor, _ error) {
 	if p.Descriptors != nil {
-		return p.Descriptors, nil
+		return *p.Descriptors, nil
 	}
 	fds, err := s.listFDs(p.PID)
 	if err != nil {

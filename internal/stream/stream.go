@@ -48,7 +48,7 @@ type Process struct {
 	Rank   job.Rank
 	Frozen *proc.Frozen // nil if it is only stopped
 
-	Descriptors []Descriptor // nil: Scan lists them
+	Descriptors *[]Descriptor // nil: Scan lists them; a pointer keeps Process comparable
 }
 
 // Descriptor is what /proc shows of a descriptor.

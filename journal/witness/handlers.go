@@ -19,7 +19,7 @@ import (
 // ShareNetwork has the socket calls of the processes sent to the supervisor; only accept(2) for the zero pod, which has a
 // network namespace. It precedes Open.
 func ShareNetwork(w *Witness, pod netcall.Pod, supervisor netcall.Line) {
-	w.network = socketCalls{&addresses.Network{Pod: pod}, pod.Self.IsValid(), supervisor}
+	w.network = socketCalls{&addresses.Network{Pod: pod.WithTable()}, pod.Self.IsValid(), supervisor}
 }
 
 // socketCalls is what ShareNetwork has set.

@@ -35,6 +35,13 @@ type podLink interface {
 	Run(ctx context.Context) error
 }
 
+// acceptServer is the hostnet.Server of a pod with a network namespace, and else zero.
+type acceptServer struct {
+	calls  *os.File
+	queues *stream.Queues
+	run    func(context.Context) error
+}
+
 // makeLink gives the supervisor its link and the watch over it. out is the socket to the gate.
 func makeLink(s *supervisor, self job.PodAddress, out *os.File) (err error) {
 	spec := &s.spec
@@ -45,23 +52,29 @@ func makeLink(s *supervisor, self job.PodAddress, out *os.File) (err error) {
 	holds := func() *launch.Holds { return s.procs.Holds }
 	if !spec.Spec.InHostNetwork() {
 		s.link, s.watch, s.lifelines = own, network.NewWatch(own, tell, s.log), newLifelines(self.Pod, own, holds, s.log)
-		s.sockets, err = hostnet.NewServer(nil)
+		server, err := hostnet.NewServer()
+		if err == nil {
+			s.accepts = acceptServer{server.File, server.Queues, server.Run}
+		}
 		return err
 	}
 	var servers []netip.AddrPort
 	if script := spec.Spec.Script; script != nil {
 		servers = script.Servers[self.Hostname]
 	}
-	s.onHost = hostnet.New(hostnet.Config{
+	s.onHost, err = hostnet.New(hostnet.Config{
 		Self: self, Book: spec.Book, Carry: carry, Servers: servers, Private: remote.Port, First: spec.Incarnation == 1 || spec.StartsAgain,
 		Hosts: spec.Spec.FirstHosts, Named: len(spec.Spec.Hostnames) > 0, Guards: guards(&spec.Spec), Warn: func(text string) { s.events.Warn(text) }, Log: s.log,
 	})
+	if err != nil {
+		return err
+	}
 	s.lifelines = newLifelines(self.Pod, s.onHost, holds, s.log)
 	s.link = hostLink{podLink: s.onHost, lifelines: s.lifelines, rebuilt: spec.Restore}
 	s.watch = network.NewHostWatch(self, s.onHost.Book, s.lifelines, tell, s.log)
-	s.suffix = s.onHost.ForInit().Suffix
-	s.sockets, err = hostnet.NewServer(s.onHost)
-	return err
+	pod, _ := s.onHost.ForInit()
+	s.suffix = pod.Suffix
+	return nil
 }
 
 // guards reports whether a job in the hosts' network can recover from the death of one process, which guards then hide.
@@ -92,7 +105,7 @@ func hostedStreams(s *supervisor) func(*stream.Streams) (*stream.Streams, error)
 	}
 	processes := func() []int { return slices.Collect(maps.Keys(s.procs.Everybody())) }
 	return func(plain *stream.Streams) (*stream.Streams, error) {
-		pod := s.onHost.ForInit()
+		pod, _ := s.onHost.ForInit()
 		streams, table, err := plain.OnHost(pod.Self, s.onHost, processes, mpi.LoadedBy)
 		if err != nil {
 			return nil, err

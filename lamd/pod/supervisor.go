@@ -70,7 +70,7 @@ type supervisor struct {
 	watch      *network.Watch
 	lifelines  *lifeline.Set
 
-	sockets *hostnet.Server
+	accepts acceptServer
 	onHost  *hostnet.Network // the link of a pod without a network namespace; else nil
 	suffix  string           // then it ends the names of abstract sockets
 	frozen  atomic.Bool      // a checkpoint has begun, ever
@@ -142,7 +142,7 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 		Spec:      &s.spec.Spec, Local: spec.Placement.Ranks, Node: spec.Node, Owner: owner, Hostname: spec.Book[i].Hostname, TmpDir: spec.TmpDir,
 		LogPath: filepath.Join(dir, logFile), Hosts: hostsOf(&spec), Given: s.givenTo, Files: s.filesOf(&spec, &scope), Hears: consent.Name, Log: s.log,
 		Alarm: func() (*os.File, error) { return s.lease.Alarm() }, Overdue: s.overdue, Warn: func(text string) { s.events.Warn(text) }, Shared: sharedNetwork(s),
-		Calls: s.sockets.File,
+		Calls: s.accepts.calls,
 	})
 	s.files = files.New(files.Config{
 		Spec: &s.spec.Spec, Node: spec.Node, First: spec.Placement.Pod == 0, Witness: s.procs.Files, Leased: func() bool { return s.lease.Valid() }, Log: s.log,
@@ -225,7 +225,7 @@ func (s *supervisor) makeParts() error {
 	s.identities = undo.Identities{Files: undo.FilesOf(&s.spec.Spec), Witness: s.procs.Files}
 	s.engine, err = engine.New(engine.Config{
 		Pod: s.spec, Ranks: s.members, Processes: s.procs, Lingered: s.lingered, Undone: s.files.Undone, Guard: s.files.Guard, Overdue: s.overdue, Hosts: s.link, Log: s.log,
-		Scratch: s.scratch, Promotes: s.promotes(), Hosted: hostedStreams(s), Queues: s.sockets.Queues, Identities: s.identities.Table,
+		Scratch: s.scratch, Promotes: s.promotes(), Hosted: hostedStreams(s), Queues: s.accepts.queues, Identities: s.identities.Table,
 	})
 	if err != nil {
 		return err
@@ -267,7 +267,9 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 		return nil
 	})
 	g.Go(func() error { return s.link.Run(ctx) })
-	g.Go(func() error { return s.sockets.Run(ctx) })
+	if s.accepts.run != nil {
+		g.Go(func() error { return s.accepts.run(ctx) })
+	}
 	g.Go(func() error {
 		s.tellNoWayOut(ctx)
 		return nil

@@ -49,8 +49,8 @@ func TestMain(m *testing.M) {
 func serveRedirected(ctx context.Context) error {
 	const socket = 3
 	w := witness.Witness{Redirect: func(at netip.AddrPort, _ bool) netip.AddrPort { return netip.AddrPortFrom(actual, at.Port()) }}
-	setUp := func() error {
-		return errors.Join(kernel.CloseOnExecFrom(socket), unix.Mount("proc", "/proc", "proc", 0, ""))
+	setUp := func() (time.Duration, error) {
+		return 0, errors.Join(kernel.CloseOnExecFrom(socket), unix.Mount("proc", "/proc", "proc", 0, ""))
 	}
 	return pid1.Serve(ctx, socket, setUp, w.Handle, w.Reap, w.Interception)
 }

@@ -115,7 +115,7 @@ func (c *call) dial(to netip.AddrPort, found answer) (reply netcall.Reply, err e
 	if found.Outside {
 		err = stream.BeginConnect(c.sys, c.Socket, found.At)
 	} else {
-		err = c.sockets.Connect(c.Socket, to, found.At, c.MPI)
+		err = c.sockets.Dial(c.Socket, to, found.At, c.MPI)
 	}
 	reply.Plain = c.sockets.IsPlain(c.Socket)
 	if flags, _ := c.sys.FileFlags(c.Socket); flags&unix.O_NONBLOCK == 0 && errors.Is(err, unix.EINPROGRESS) { // it is open

@@ -18,10 +18,12 @@ import (
 	"crypto/rand"
 	"errors"
 	"net/netip"
+	"os"
 	"slices"
 	"sync"
 
 	"github.com/rs/zerolog"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/netcall"
@@ -53,6 +55,7 @@ type Network struct {
 	sys     *kernel.Sys
 	sockets *stream.Hosted
 	pod     netcall.Pod
+	server  *Server
 	made    chan *frames.Peers // for Run
 
 	warned sync.Map // texts
@@ -69,23 +72,39 @@ type Network struct {
 }
 
 // New returns the network of a pod. Keep has to follow, and then Run.
-func New(cfg Config) *Network {
-	return &Network{
+//
+// Expected errors: EMFILE.
+func New(cfg Config) (n *Network, err error) {
+	n = &Network{
 		cfg: cfg, sys: kernel.New(nil), made: make(chan *frames.Peers, 1),
-		pod:  netcall.Pod{Table: netnames.NewTable(cfg.Self, cfg.Book, cfg.Hosts), Suffix: "." + rand.Text(), Guards: cfg.Guards},
+		pod:  netcall.Pod{Table: netnames.NewTable(cfg.Self, cfg.Book, cfg.Hosts), Self: cfg.Self.IP, Suffix: "." + rand.Text(), Guards: cfg.Guards},
 		self: cfg.Self, book: cfg.Book, lines: map[string]*line{}, services: map[uint16]bool{}, used: map[uint16]bool{},
 	}
+	for _, a := range cfg.Book {
+		n.pod.All = append(n.pod.All, a.IP)
+	}
+	if n.server, err = NewServer(); err != nil {
+		return nil, err
+	}
+	n.server.network, n.server.Queues.FindCaller = n, n.findCaller
+	return n, nil
 }
 
 // Keep gives the network its table of sockets.
 func (n *Network) Keep(sockets *stream.Hosted) {
 	n.sockets = sockets
 	sockets.Datagrams().SetPods(n.pod.Table, n.sendDatagrams)
+	sockets.UseQueues(n.server.Queues)
 	sockets.UseNames(n.pod.Table)
 }
 
 // ForInit returns what pod-init needs.
-func (n *Network) ForInit() *netcall.Pod { return &n.pod }
+func (n *Network) ForInit() (*netcall.Pod, *os.File) { return &n.pod, n.server.File }
+
+// Accepting reports whether a checkpoint would miss a connection that is on its way to a process.
+//
+// Deprecated: Checkpoints capture all of them.
+func (*Network) Accepting() bool { return false }
 
 // Interface returns the name of the host's interface, after Connect.
 func (n *Network) Interface() string {
@@ -180,12 +199,17 @@ func (n *Network) Join(ctx context.Context, pod netip.Addr, name string) (int, e
 	return peers.Join(ctx, pod, name)
 }
 
-// Run serves the other pods until ctx ends.
+// Run serves pod-init and the other pods until ctx ends.
 func (n *Network) Run(ctx context.Context) error {
-	select {
-	case peers := <-n.made:
-		return peers.Run(ctx)
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return n.server.Run(ctx) })
+	g.Go(func() error {
+		select {
+		case peers := <-n.made:
+			return peers.Run(ctx)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	})
+	return g.Wait()
 }

@@ -38,19 +38,16 @@ func newTestPod(t *testing.T, private uint16) *testPod {
 	book := []job.PodAddress{
 		{IP: p.self, MAC: "a", Host: netip.MustParseAddr("127.0.0.1")}, {Pod: 1, IP: p.other, MAC: "b", Host: netip.MustParseAddr("127.0.0.2")},
 	}
-	p.Network = New(Config{Self: book[0], Book: book, Carry: frames.Config{Pod: dir, Lamd: dir}, Private: private, First: true, Warn: func(string) {}})
-	server, err := NewServer(p.Network)
+	p.Network, err = New(Config{Self: book[0], Book: book, Carry: frames.Config{Pod: dir, Lamd: dir}, Private: private, First: true, Warn: func(string) {}})
 	formattest.Must(t, err)
-	p.client, err = netcall.Dial(netcall.Line(server.File.Fd()), time.Millisecond)
+	p.client, err = netcall.Dial(netcall.Line(p.server.File.Fd()), time.Millisecond)
 	formattest.Must(t, err)
-	streams, table, err := stream.New(kernel.New(nil), -1, zerolog.Nop()).OnHost(p.self, p, func() []int { return nil }, func(int) bool { return false })
-	streams.WithQueues(server.Queues)
+	_, table, err := stream.New(kernel.New(nil), -1, zerolog.Nop()).OnHost(p.self, p, func() []int { return nil }, func(int) bool { return false })
 	p.Keep(table)
 	formattest.Must(t, err, p.Connect("link"))
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { _ = p.Run(ctx) })
-	running.Go(func() { _ = server.Run(ctx) })
 	t.Cleanup(func() {
 		cancel()
 		running.Wait()

@@ -20,20 +20,16 @@ type Server struct {
 	network *Network
 }
 
-// NewServer returns a server whose Queues have to go to the pod's stream.Streams. network is nil for a pod with a network
-// namespace.
+// NewServer returns the server of a pod with a network namespace, whose Queues have to go to the pod's stream.Streams.
+// A Network has its own.
 //
 // Expected errors: EMFILE.
-func NewServer(network *Network) (*Server, error) {
+func NewServer() (*Server, error) {
 	calls, err := netcall.NewServer()
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{Server: calls, Queues: &stream.Queues{RequestAccepts: calls.RequestAccepts}, network: network}
-	if network != nil {
-		s.Queues.FindCaller = network.findCaller
-	}
-	return s, nil
+	return &Server{Server: calls, Queues: &stream.Queues{RequestAccepts: calls.RequestAccepts}}, nil
 }
 
 // Run answers pod-init until ctx ends.

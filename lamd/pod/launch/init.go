@@ -54,8 +54,9 @@ func (p *Processes) startInit(ctx context.Context) (*sandbox.Sandbox, error) {
 			return nil, err
 		}
 	}
+	calls := p.cfg.Calls
 	if p.cfg.Shared != nil {
-		host.Network = p.cfg.Shared.ForInit()
+		host.Network, calls = p.cfg.Shared.ForInit()
 	} else if p.cfg.Calls != nil {
 		host.Network = new(netcall.Pod)
 	}
@@ -77,7 +78,7 @@ func (p *Processes) startInit(ctx context.Context) (*sandbox.Sandbox, error) {
 			Host: host, Binds: []sandbox.Bind{{Source: p.cfg.TmpDir, Target: podTmp}}, Covers: p.covers(), Masked: masked, Home: homeIn(p.cfg.Spec.Env), Confine: true,
 			Linger: linger,
 		},
-		Cmd: cmd, Owner: new(sandbox.Owner(p.cfg.Owner)), Exits: p.exits, KillLimit: initGone, Calls: p.cfg.Calls,
+		Cmd: cmd, Owner: new(sandbox.Owner(p.cfg.Owner)), Exits: p.exits, KillLimit: initGone, Calls: calls,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("pod-init did not start: %w (see %s)", err, log.Name())

@@ -49,14 +49,14 @@ type Config struct {
 	Warn    func(text string) // tells the user
 	Log     zerolog.Logger
 	Shared  SharedNetwork // nil if the pod has a network namespace
-	Calls   *os.File      // netcall.Server.File
+	Calls   *os.File      // netcall.Server.File, without Shared
 
 	Redirects *netnames.Redirects // as in sandbox.Host
 }
 
 // SharedNetwork is that of a pod in the network of its host, as hostnet.Network.
 type SharedNetwork interface {
-	ForInit() *netcall.Pod
+	ForInit() (*netcall.Pod, *os.File)
 	Interface() string
 }
 

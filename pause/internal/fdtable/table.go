@@ -101,7 +101,7 @@ func (t *Table) scanTCP(obs *tree.Obstacles) (err error) {
 		for k, o := range t.byPID[p.PID] {
 			list[k] = stream.Descriptor{FD: o.Num, Link: o.Link, Flags: o.Info.Flags}
 		}
-		procs[i] = stream.Process{PID: p.PID, Rank: p.Rank, Frozen: p.Frozen, Descriptors: list}
+		procs[i] = stream.Process{PID: p.PID, Rank: p.Rank, Frozen: p.Frozen, Descriptors: &list}
 	}
 	if t.Set, err = t.cfg.ScanTCP(procs); err != nil {
 		return err
