@@ -53,7 +53,7 @@ const (
 type Request struct {
 	Op      Op
 	Addr    netip.AddrPort
-	Name    []byte
+	Name    string
 	Backlog int
 	Sure    bool // the caller waits for the result, whatever happens
 	MPI     bool // Connect and Accept, with Pod.Guards: the caller LoadsMPI

@@ -49,7 +49,9 @@ func TestFailureWaitsForAllPods(t *testing.T) {
 
 func TestReplacedPodEndsWithoutSpare(t *testing.T) {
 	w := newWatchedOnHosts(t)
-	w.log(scheduler.Command{Recover: &scheduler.Recover{Job: 1, Incarnation: 1, Pods: []job.PodIndex{0}, Why: scheduler.WhyKilled}})
+	if refused := w.log(scheduler.Command{Recover: &scheduler.Recover{Job: 1, Incarnation: 1, Pods: []job.PodIndex{0}, Why: scheduler.WhyKilled}}); refused != nil {
+		t.Fatal(refused)
+	}
 	r := w.job().Recovery
 	r.Waiting = true
 	w.tell(Committed{State: w.st})

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/job"
@@ -99,7 +100,11 @@ func (m *machines) besiege(n int) {
 			if as != nil && f[0] == "udp" {
 				continue
 			}
-			conn := dialFrom(m.t, strings.TrimSpace(string(wires)), f[0], fmt.Sprintf("10.50.0.%d:%s", n, port))
+			conn, err := dialFrom(m.t, strings.TrimSpace(string(wires)), f[0], fmt.Sprintf("10.50.0.%d:%s", n, port))
+			if ofRank && errors.Is(err, unix.ECONNRESET) { // the supervisor has turned him away already
+				continue
+			}
+			formattest.Must(m.t, err)
 			if said := demandHalt(conn, as); said != "" {
 				m.t.Errorf("h%d, %s port %s, told a stranger %q", n, f[0], port, said)
 			}
@@ -135,7 +140,7 @@ func forgedIdentity(t *testing.T) *tls.Config {
 }
 
 // dialFrom connects from the network namespace of a process.
-func dialFrom(t *testing.T, pid, network, address string) (conn net.Conn) {
+func dialFrom(t *testing.T, pid, network, address string) (conn net.Conn, _ error) {
 	t.Helper()
 	ns, err := os.Open("/proc/" + pid + "/ns/net")
 	if err != nil {
@@ -151,10 +156,8 @@ func dialFrom(t *testing.T, pid, network, address string) (conn net.Conn) {
 		}
 		done <- err
 	}()
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
-	return conn
+	err = <-done
+	return conn, err
 }
 
 // demandHalt returns what the other end says, apart from a refusal.

@@ -30,12 +30,12 @@ func (name unixName) decode(c *socketCall) func() {
 			if c.fetchSocket() != nil { // the call fails, or its own filter keeps the socket from us
 				c.Continue()
 			} else if c.commit() {
-				c.forward(netcall.Request{Op: netcall.BindAbstract, Name: name})
+				c.forward(netcall.Request{Op: netcall.BindAbstract, Name: string(name)})
 			}
 		}
 	}
 	return func() {
-		if actual := c.network.query(netcall.Request{Op: netcall.ActualName, Name: name}).Name; bytes.Equal(actual, name) {
+		if actual := c.network.query(netcall.Request{Op: netcall.ActualName, Name: string(name)}).Name; bytes.Equal(actual, name) {
 			c.Continue()
 		} else {
 			unixName(actual).makeCall(c)
@@ -99,7 +99,7 @@ func (c *socketCall) tellUnixName() {
 		actual, _ = read(c.socket) // the caller gets the error
 	}
 	if len(actual) > 0 && actual[0] == 0 {
-		virtual = c.network.query(netcall.Request{Op: netcall.VirtualName, Name: actual}).Name
+		virtual = c.network.query(netcall.Request{Op: netcall.VirtualName, Name: string(actual)}).Name
 	}
 	if virtual == nil || bytes.Equal(virtual, actual) {
 		c.conclude(netcall.Reply{GoOn: true})

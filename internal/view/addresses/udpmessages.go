@@ -98,7 +98,7 @@ func (u udpCall) transferAll(all []message, transfer func(message) (int, error))
 		if err != nil && (i == 0 || errors.Is(err, errEnded)) {
 			return 0, err
 		} else if err != nil {
-			return i, nil
+			return i, nil //nolint:nilerr // as the kernel, once a message has been transferred
 		}
 	}
 	return len(all), nil

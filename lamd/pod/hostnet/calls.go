@@ -48,11 +48,11 @@ func (c *call) make() (reply netcall.Reply, err error) {
 	case netcall.Interface:
 		return netcall.Reply{Link: c.Interface(), Host: self.Host}, nil
 	case netcall.BindAbstract:
-		return reply, c.sockets.AbstractNames().Bind(c.sys, c.Socket, c.Name)
+		return reply, c.sockets.AbstractNames().Bind(c.sys, c.Socket, []byte(c.Name))
 	case netcall.ActualName:
-		return netcall.Reply{Name: c.sockets.AbstractNames().Actual(c.Name)}, nil
+		return netcall.Reply{Name: c.sockets.AbstractNames().Actual([]byte(c.Name))}, nil
 	case netcall.VirtualName:
-		return netcall.Reply{Name: c.sockets.AbstractNames().Virtual(c.Name)}, nil
+		return netcall.Reply{Name: c.sockets.AbstractNames().Virtual([]byte(c.Name))}, nil
 	default:
 	}
 	kind, err := c.sys.SockInt(c.Socket, unix.SOL_SOCKET, unix.SO_TYPE)
