@@ -139,8 +139,7 @@ func (set *Set) addQueued(l, e *end, known *sockopt.Known) error {
 	set.ends, set.byCookie[e.tcp.Cookie], l.queue = append(set.ends, e), e, append(l.queue, e)
 	unread, err := e.sys.SockIoctl(e.fd(), unix.SIOCINQ)
 	if err == nil && unread > narrow && e.tcp.State == stateEstablished && e.promoted == nil {
-		err = growBuffer(e.sys, e.fd(), queuedRoom)
-		_, _ = e.sys.Peek(e.fd(), make([]byte, 1), 0) // a read makes the kernel announce its window
+		err = openWindow(e.sys, e.fd(), queuedRoom)
 	}
 	if err == nil {
 		err = e.captureSent()
