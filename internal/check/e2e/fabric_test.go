@@ -210,11 +210,10 @@ func buildWithOpenMPI4(t *testing.T, out string, args ...string) {
 // loseOnly loses the node of a pod. The other pods have to roll back in place.
 func (c *cluster) loseOnly(id job.ID, pod int) {
 	c.t.Helper()
+	c.awaitResumed(id)
 	before := len(c.job(id).Bills)
 	c.loseNode(id, pod)
-	d := c.job(id)
-	c.await(releaseWait, "the end of the recovery", func() bool { d = c.job(id); return len(d.Bills) > before })
-	if b := d.Bills[before]; len(b.Pods) != 1 {
+	if b := c.job(id).Bills[before]; len(b.Pods) != 1 {
 		c.t.Errorf("more than pod %d was restarted: %+v", pod, b)
 	}
 }

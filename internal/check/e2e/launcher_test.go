@@ -116,10 +116,17 @@ func (c *cluster) running() (id job.ID) {
 // loseNode takes the power from the node of a pod, and gives it back after the recovery.
 func (c *cluster) loseNode(id job.ID, pod int) {
 	c.t.Helper()
+	c.awaitResumed(id)
 	node, before := string(c.nodeOf(id, pod)), c.job(id).Recoveries
 	c.must("lam", "fail", node)
 	c.await(2*time.Minute, "the recovery from the loss of "+node, func() bool { return c.job(id).Recoveries > before })
 	c.must("lam", "revive", node)
+}
+
+// awaitResumed waits until the leader has recorded a restart or a recovery. Ranks print before that.
+func (c *cluster) awaitResumed(id job.ID) {
+	c.t.Helper()
+	c.await(2*time.Minute, "the end of the previous recovery", func() bool { return c.job(id).State != job.Recovering })
 }
 
 // loseSSH runs a program without MPI that works on all hosts of the job.
