@@ -20,6 +20,8 @@ type tables struct {
 	Options []map[string]int `json:"options,omitempty"`
 	// OptionsOf replace TCPEnd.Options, one for each description that has a TCPEnd. They are indices in Options.
 	OptionsOf []int `json:"options_of,omitempty"`
+
+	Connections *connectionTable `json:"connections,omitempty"`
 }
 
 // mostOptions bounds an entry of tables.Options, and with it the memory that a manifest takes for each of its bytes.
@@ -40,6 +42,7 @@ func tabulate(m *Manifest) (*Manifest, *tables) {
 			t.OptionsOf, d.TCP.Options = append(t.OptionsOf, t.options(d.TCP.Options)), nil
 		}
 	}
+	t.Connections, c.Descriptions = tabulateConnections(c.Descriptions)
 	return &c, t
 }
 
@@ -84,11 +87,14 @@ func (t *tables) expand(m *Manifest) error {
 	if len(t.Layouts) != len(m.Processes) {
 		return damaged
 	}
+	var ok bool
 	for i, layout := range t.Layouts {
-		var ok bool
 		if m.Processes[i].Maps, ok = t.mappings(layout); !ok {
 			return damaged
 		}
+	}
+	if m.Descriptions, ok = t.Connections.insertInto(m.Descriptions, len(t.OptionsOf)); !ok {
+		return damaged
 	}
 	left := t.OptionsOf
 	for i := range m.Descriptions {
