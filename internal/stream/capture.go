@@ -246,7 +246,7 @@ func (e *end) recvRange() (start uint32, n int, err error) {
 		if n < 0 || n > maxQueue {
 			return 0, 0, fmt.Errorf("receive queue of %d bytes", n)
 		}
-		ready, err := e.sys.Poll(e.fd(), unix.POLLRDHUP, 0)
+		ready, err := e.pollReceived()
 		if err != nil {
 			return 0, 0, err
 		}

@@ -252,13 +252,7 @@ func (set *Set) captureClassified(e *end) error {
 			return err
 		}
 	}
-	if err := e.captureRecv(); err != nil {
-		return err
-	}
-	if taken := 1 - e.tcp.Options["oobinline"]; len(e.tcp.Recv)+taken < e.counters.Unread { // a read ends at the urgent mark
-		return e.refuseNow(urgentData)
-	}
-	return nil
+	return e.captureRecv()
 }
 
 // readOwnOptions completes the options of an end of a class. Ends with equal options share their map.

@@ -101,7 +101,7 @@ func TestClassesChangeNoRecord(t *testing.T) {
 	}
 }
 
-func TestUrgentDataPostponesClassifiedEnd(t *testing.T) {
+func TestUrgentDataPostponesCheckpoint(t *testing.T) {
 	p := newRecordingPod(t, 2)
 	p.wantAsIfReadSingly()
 	wantRefusal := func(after string, flags int) {
@@ -116,6 +116,15 @@ func TestUrgentDataPostponesClassifiedEnd(t *testing.T) {
 	formattest.Must(t, err)
 	p.wantAsIfReadSingly()
 	wantRefusal("behind the mark", 0)
+	p.noDiagnostics = true
+	wantRefusal("", 0)
+	got := make([]byte, 32)
+	n, err := unix.Read(p.fds[4], got)
+	if formattest.Must(t, err); string(got[:n]) != "behind the mark" {
+		t.Errorf("the program reads %q", got[:n])
+	}
+	p.noDiagnostics = false
+	p.wantAsIfReadSingly()
 }
 
 // Its first checkpoint borrows a quiet end, and reads the unrecorded options. The hook sees neither /proc nor close(2).

@@ -379,14 +379,6 @@ func (e *end) inspect() error {
 	return nil
 }
 
-const urgentData = "urgent data is not supported"
-
-// hasUrgentByte reports whether one is waiting or announced. Otherwise MSG_OOB fails with EINVAL.
-func (e *end) hasUrgentByte() bool {
-	_, err := e.sys.Peek(e.fd(), make([]byte, 1), unix.MSG_OOB)
-	return err == nil
-}
-
 // noteOver finds out whether a closed socket was a connection.
 func (e *end) noteOver() error {
 	if e.tcp.State != stateClose {

@@ -213,7 +213,7 @@ func drainOnce(sys *kernel.Sys, from, to int) (got []byte, done bool, err error)
 
 // peekRecv copies what can be read at e, whose other end is silent.
 func (e *end) peekRecv() error {
-	ready, err := e.sys.Poll(e.fd(), unix.POLLRDHUP, 0)
+	ready, err := e.pollReceived()
 	if err != nil {
 		return err
 	}
