@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -67,7 +68,7 @@ func checkpoint(t testing.TB, ps []*party) bool {
 			must(t, err)
 		}
 	}
-	peers, _, err := pairAmongPods(marks(ps))
+	peers, err := pairParties(ps)
 	if err != nil {
 		t.Logf("round given up: %v", err)
 		return false
@@ -93,6 +94,23 @@ func dumpRecords(t testing.TB, ps []*party) {
 				c.Local, c.Remote, c.State, c.SendSeq, len(c.Send), c.RecvSeq, len(c.Recv), c.EOF, c.Closed, c.PeerGone)
 		}
 	}
+}
+
+// pairParties is pairAmongPods. Parties in one network namespace are one pod, and each gets all peers of that pod.
+func pairParties(ps []*party) (pods, error) {
+	all, podOf := pods{}, map[job.PodIndex]job.PodIndex{}
+	for _, p := range ps {
+		first := ps[slices.IndexFunc(ps, func(o *party) bool { return o.ns == p.ns })].pod
+		all[first], podOf[p.pod] = append(all[first], p.live.Marks()...), first
+	}
+	peers, _, err := pairAmongPods(all)
+	if err != nil {
+		return nil, err
+	}
+	for party, pod := range podOf {
+		peers[party] = peers[pod]
+	}
+	return peers, nil
 }
 
 func marks(ps []*party) map[job.PodIndex][]Mark {
