@@ -65,7 +65,8 @@ func (r *Restored) restoreHosted(ctx context.Context, h *Hosted, gen uint64) err
 
 // bindHosted gives a listener, or a socket that was not connected, its virtual address.
 func (k *socket) bindHosted(h *Hosted) error {
-	err := k.common()
+	// SO_REUSEADDR precedes the bind, or the job's own connections in TIME_WAIT would keep the real port.
+	err := errors.Join(k.common(), k.options().Number(sockopt.ReuseAddr, k.want.Options[sockopt.ReuseAddr]))
 	if err == nil && k.local.Port() != 0 {
 		err = h.bind(k.fd(), k.local, true, true)
 	}

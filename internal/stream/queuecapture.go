@@ -219,7 +219,8 @@ func (q *Queues) addRestored(l, k *socket) error {
 	if err != nil {
 		return err
 	}
-	c := &Queued{listener: l.cookie, actual: flow{local: k.local}, peer: k.remote, file: file, admitted: true, checked: true, caller: new(Caller)}
+	c := &Queued{listener: l.cookie, actual: flow{local: k.local}, file: file, admitted: true, checked: true, caller: new(Caller)}
+	c.peer = withAlias(k.remote, k.want.RemoteAlias)
 	if h := q.hosted; h != nil {
 		c.actual.local, c.promoted = netip.AddrPortFrom(h.actual(k.local.Addr()), 0), h.find(k.cookie)
 	}
