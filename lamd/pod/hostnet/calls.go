@@ -3,6 +3,7 @@ package hostnet
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 
@@ -68,6 +69,7 @@ func (c *call) make() (reply netcall.Reply, err error) {
 	case c.Op == netcall.Bind:
 		err = c.bind(c.Socket, c.Addr)
 	case c.Op == netcall.Listen:
+		_ = c.checkDevice() // a server may listen on every interface; only clients of this one fail
 		err = c.sockets.Listen(c.Socket, c.Backlog)
 	case c.Op == netcall.Datagram:
 		return c.refuseFastOpen()
@@ -78,6 +80,18 @@ func (c *call) make() (reply netcall.Reply, err error) {
 		reply.GoOn = !reply.Addr.IsValid()
 	}
 	return reply, err
+}
+
+// checkDevice refuses a TCP socket that is bound to an interface over which the job's connections do not go. Only root could
+// unbind the socket.
+func (c *call) checkDevice() error {
+	device, err := c.sys.SockString(c.Socket, unix.SOL_SOCKET, unix.SO_BINDTODEVICE)
+	if err != nil || device == "" || device == "lo" || device == c.Interface() {
+		return err
+	}
+	c.warnOnce(fmt.Sprintf("a TCP socket cannot connect within the job: it is bound to the interface %s (SO_BINDTODEVICE), but %s carries the job's traffic; "+
+		"give the program the interface's address instead of its name", device, c.Interface()))
+	return unix.EOPNOTSUPP
 }
 
 // connect begins a TCP connection to a pod. The caller of a socket that blocks then repeats the call, which ignores its
@@ -114,7 +128,7 @@ func (c *call) dial(to netip.AddrPort, found answer) (reply netcall.Reply, err e
 	}
 	if found.Outside {
 		err = stream.BeginConnect(c.sys, c.Socket, found.At)
-	} else {
+	} else if err = c.checkDevice(); err == nil {
 		err = c.sockets.Dial(c.Socket, to, found.At, c.MPI)
 	}
 	reply.Plain = c.sockets.IsPlain(c.Socket)
