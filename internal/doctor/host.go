@@ -48,15 +48,14 @@ func programs(ctx context.Context) []Result {
 
 const checkTun = "/dev/net/tun"
 
-// Tun tests what is needed for connections out of a job, and for the network between hosts that a user
-// provides.
+// Tun tests what is needed for connections out of a job with a network namespace, and for the switch.
 func Tun() Result {
 	f, err := os.OpenFile("/dev/net/tun", os.O_RDWR, 0)
 	if err == nil {
 		err = f.Close()
 	}
 	return result(checkTun, err, "open to you", Warn,
-		cureTap+"; without it ranks reach nothing outside of their job, and only root can boot a cluster of several hosts")
+		cureTap+"; without it ranks on one machine reach nothing outside of their job, and those on several hosts have no way around a firewall")
 }
 
 // limits looks at what the shell allows.

@@ -362,6 +362,10 @@ func (b *boot) settleNetwork() {
 		b.o.Network = "host"
 		b.say("%s forbids network namespaces, so ranks use the hosts' own network", b.hosts[i].entry.Host)
 	}
+	onlyFallback := b.o.Network == job.NetworkTap && slices.Contains(b.o.Daemon, PreferHostNetwork)
+	if onlyFallback && b.roll == nil && slices.ContainsFunc(b.hosts, func(h *host) bool { return h.facts.NoTap != "" }) {
+		b.o.Network = job.NetworkHost
+	}
 }
 
 // tappable refuses hosts where an ordinary user's pods would have no network.

@@ -78,7 +78,7 @@ func (f findings) severalNodes(tun doctor.Result) doctor.Result {
 	r := passed(doctor.SeveralNodes, f.program+": survived the loss of a node, in a cluster inside this machine")
 	if tun.Status != doctor.OK {
 		r.Status, r.Cure = doctor.Warn, tun.Cure
-		r.Detail += "; real hosts also need /dev/net/tun"
+		r.Detail += "; real hosts behind a firewall also need /dev/net/tun"
 	}
 	return r
 }
