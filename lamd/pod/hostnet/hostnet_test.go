@@ -152,3 +152,16 @@ func TestServicesStayOnTheFirstHost(t *testing.T) {
 		t.Errorf("a port of the job leads to %+v", got)
 	}
 }
+
+func TestClientOnAnotherInterfaceIsRefused(t *testing.T) {
+	links, err := net.Interfaces()
+	formattest.Must(t, err)
+	p := newTestPod(t, 0)
+	listener, client, none := p.socket(unix.SOCK_STREAM), p.socket(unix.SOCK_STREAM), netip.AddrPort{}
+	if len(links) < 2 || unix.BindToDevice(client, links[1].Name) != nil {
+		t.Skip("no socket can be bound to a second interface")
+	}
+	p.want(0, netcall.Bind, listener, netip.AddrPortFrom(p.self, 0))
+	p.want(0, netcall.Listen, listener, none)
+	p.want(unix.EOPNOTSUPP, netcall.Connect, client, p.want(0, netcall.SockName, listener, none).Addr)
+}
