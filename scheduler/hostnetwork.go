@@ -41,7 +41,7 @@ func fitsNetwork(s *State, j *Job) *apierror.Error {
 		switch {
 		case !j.Spec.InHostNetwork() && n.Network == hostNetwork:
 			return refuse(apierror.NoRoom, job.ExitConfig,
-				"the job began with network namespaces, and this cluster has none: restart it on nodes that allow them, or start it afresh")
+				"the job began with network namespaces, and this cluster has none: restart it on nodes that allow them and /dev/net/tun, or start it afresh")
 		case j.Spec.InHostNetwork() && n.Network != hostNetwork && n.Network != tapNetwork:
 			return refuse(apierror.NoRoom, job.ExitConfig, "the job began in the hosts' network: restart it in a cluster of lam boot --network host")
 		}
