@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -108,13 +109,26 @@ func (c *call) connect() {
 		to = netip.AddrPortFrom(netip.IPv6Loopback(), to.Port())
 	}
 	resume := c.Suspend(func() { c.Fail(context.Canceled) })
-	self, _ := c.place()
-	pod := c.findPod()
-	c.post(pod, question{To: to, Route: c.sources.findRoute(self.Host, pod.Host)}, func(found answer) {
+	c.findListener(to, func(found answer) {
 		resume(func() {
 			reply, err := c.dial(to, found)
 			c.Finish(reply, -1, err)
 		})
+	})
+}
+
+// findListener calls answered, now or later, with what the pod that the call names has at its virtual address to.
+func (c *call) findListener(to netip.AddrPort, answered func(answer)) {
+	self, _ := c.place()
+	pod := c.findPod()
+	key := listenerKey{pod.MAC, to}
+	if found, ok := c.listeners.find(key, time.Now()); ok && pod.IP != self.IP {
+		answered(found)
+		return
+	}
+	c.post(pod, question{To: to, Route: c.sources.findRoute(self.Host, pod.Host)}, func(found answer) {
+		c.listeners.add(key, found, time.Now())
+		answered(found)
 	})
 }
 

@@ -69,6 +69,7 @@ type Network struct {
 
 	services, used map[uint16]bool // see services.go
 	sources        sources
+	listeners      listenerCache
 }
 
 // New returns the network of a pod. Keep has to follow, and then Run.
