@@ -13,8 +13,16 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
-func (*notifyBackend) takeFD(c *Call, number int) (int, error) {
-	if fd, err := c.sys.DupFrom(c.Thread.ID, number); err == nil { // it is the first thread of its process
+func (*notifyBackend) takeFD(c *Call, number int) (fd int, err error) {
+	if w := c.Thread.worker; w == nil {
+		fd, err = c.sys.DupFrom(c.Thread.ID, number)
+	} else {
+		err = w.peeks.use(entry{c.Thread.ID, pidfdEntry}, 0, func(pidfd int) (err error) {
+			fd, err = c.sys.PidfdGetfd(pidfd, c.Thread.ID, number)
+			return err
+		})
+	}
+	if err == nil { // it is the first thread of its process
 		return fd, nil
 	}
 	st, err := procfs.ReadStatus(c.Thread.ID)

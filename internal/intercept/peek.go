@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
@@ -19,6 +20,17 @@ type entry struct {
 	name string
 }
 
+// pidfdEntry, in place of a name, stands for a pidfd. Only the first thread of a process has one.
+const pidfdEntry = "/"
+
+func (e entry) open(flags int) (int, error) {
+	if e.name == pidfdEntry {
+		var sys *kernel.Sys
+		return sys.PidfdOpen(e.tid)
+	}
+	return unix.Open(procfs.Path(e.tid, e.name), flags|unix.O_CLOEXEC, 0)
+}
+
 // mostPeeks bounds what a worker takes of init's descriptors.
 const mostPeeks = 64
 
@@ -30,7 +42,7 @@ func (p peeks) use(e entry, flags int, look func(fd int) error) error {
 		}
 		p.drop(e)
 	}
-	fd, err := unix.Open(procfs.Path(e.tid, e.name), flags|unix.O_CLOEXEC, 0)
+	fd, err := e.open(flags)
 	if err != nil {
 		return err
 	}
@@ -130,8 +142,16 @@ func (t *Thread) FreeWatched() int {
 // HasRoom reports whether the process may have another descriptor.
 func (t *Thread) HasRoom() bool {
 	var limit unix.Rlimit
+	if unix.Prlimit(t.ID, unix.RLIMIT_NOFILE, nil, &limit) != nil || limit.Cur == 0 {
+		return false
+	}
+	// Before Linux 6.2, counting would list all descriptors for each connection that a rank accepts.
+	var st unix.Stat_t
+	if errors.Is(unix.Lstat(procfs.FDPath(t.ID, int(limit.Cur-1)), &st), unix.ENOENT) { //nolint:gosec // at most fs.nr_open
+		return true
+	}
 	n, err := t.descriptors()
-	return err == nil && unix.Prlimit(t.ID, unix.RLIMIT_NOFILE, nil, &limit) == nil && uint64(n) < limit.Cur //nolint:gosec // a count
+	return err == nil && uint64(n) < limit.Cur //nolint:gosec // a count
 }
 
 // Crowded reports whether the caller has so many descriptors that the lowest free number may soon

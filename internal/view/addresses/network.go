@@ -109,6 +109,9 @@ func (c *socketCall) decode() func() {
 
 // identify returns the protocol of the socket in the first argument, and notes its family; "" if it is no socket.
 func (c *socketCall) identify() string {
+	if c.protocol != "" {
+		return c.protocol
+	}
 	var name [32]byte
 	n := 0
 	if c.Thread.AsInit(func() (err error) {
@@ -118,7 +121,7 @@ func (c *socketCall) identify() string {
 		return ""
 	}
 	protocol, six := strings.CutSuffix(unix.ByteSliceToString(name[:n]), "v6")
-	if c.family = unix.AF_INET; six {
+	if c.protocol, c.family = protocol, unix.AF_INET; six {
 		c.family = unix.AF_INET6
 	}
 	return protocol

@@ -19,6 +19,7 @@ type socketCall struct {
 	*intercept.Call
 	network   *Network
 	sys       *kernel.Sys
+	protocol  string // see identify
 	family    int
 	socket    int          // our duplicate of the first argument, or none
 	committed bool         // see commit
