@@ -12,8 +12,8 @@ import (
 	"github.com/lampause/lampause/lamd/nodelink"
 )
 
-// Kinds of links that Config.Network takes, as lam boot --network has them; others count as
-// macvlan.
+// Kinds of links that Config.Network takes, as lam boot --network has them; others but
+// job.NetworkHost count as macvlan.
 const (
 	Vxlan = "vxlan"
 	Tap   = nodelink.Tap
@@ -27,6 +27,7 @@ func (s *stage) link(ctx context.Context, pid int) {
 	link := nodelink.Link{NetnsPID: pid, MAC: net.HardwareAddr{2, 0, 0, 0, 0, 1}}
 	switch s.c.Network {
 	case Tap: // the supervisor makes its own
+	case job.NetworkHost: // it has none
 	case Vxlan:
 		_, err := cable()
 		if err == nil {
@@ -85,6 +86,9 @@ func nodeLink() (string, error) {
 
 // network configures the link, as a pod's supervisor does.
 func (s *stage) network() {
+	if s.c.Network == job.NetworkHost {
+		return
+	}
 	cure := map[string]string{Tap: cureTap, Vxlan: cureVxlan}[s.c.Network]
 	if cure == "" {
 		cure = cureLink

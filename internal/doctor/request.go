@@ -22,9 +22,6 @@ func ForAdministrator(checks []Result, host string) string {
 	if len(requests) == 0 {
 		return ""
 	}
-	if slices.ContainsFunc(checks, func(r Result) bool { return r.Check == checkTun && r.Status != OK }) { // it would be the next obstacle
-		requests = append(requests, "open /dev/net/tun to users")
-	}
 	return fmt.Sprintf("Could you please %s on the compute nodes (I tried %s), %s with lampause, which runs without root?",
 		strings.Join(requests, " and "), host, purpose)
 }

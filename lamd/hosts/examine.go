@@ -177,10 +177,14 @@ type examineOrder struct {
 const stageOf = "--stage"
 
 func examineHere(ctx context.Context, o examineOrder) []doctor.Result {
+	var notes []doctor.Result
 	if o.Network == "" {
 		o.Network = usualNetwork(os.Geteuid())
+		if tun := doctor.Tun(); o.Network == job.NetworkTap && tun.Status != doctor.OK { // as in settleNetwork
+			o.Network, notes = job.NetworkHost, append(notes, tun)
+		}
 	}
-	return doctor.Run(ctx, examiner(o))
+	return append(doctor.Run(ctx, examiner(o)), notes...)
 }
 
 func examiner(o examineOrder) doctor.Config {
