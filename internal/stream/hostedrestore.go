@@ -104,7 +104,6 @@ func (k *socket) withStandIn(ctx context.Context, h *Hosted) error {
 		go p.relay.run() // ends with the connection
 		return nil
 	}
-	want.Reset = want.Reset && len(want.Recv) == 0 // unread bytes take priority
 	return (&socket{held: k.held, sys: k.sys, want: &want, stand: k.files.Keep(other)}).leave(ctx)
 }
 

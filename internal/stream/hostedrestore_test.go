@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"errors"
 	"net/netip"
 	"testing"
 
@@ -38,5 +39,31 @@ func TestRestoredQueueKeepsPeersAlias(t *testing.T) {
 	defer q.discard()
 	if got := q.byListener[1][0].peer.String(); got != "198.51.100.2:40000" {
 		t.Errorf("accept would return %s", got)
+	}
+}
+
+// A reader must not take a stream that was cut off for a whole one.
+func TestResetBehindUnreadBytesIsRestored(t *testing.T) {
+	p := newHostedPod(t)
+	listener, at := p.listen()
+	client := p.dial(at)
+	server := p.accept(listener)
+	_, err := p.sys.Send(client, []byte("half"))
+	formattest.Must(t, err, p.sys.Disconnect(client))
+	_, err = p.sys.Poll(server, unix.POLLRDHUP, 10000)
+	formattest.Must(t, err)
+	p.fds = []int{server}
+	rec, err := p.checkpoint("1")
+	formattest.Must(t, err)
+	back, err := p.streams.Restore(t.Context(), rec, nil, 2)
+	formattest.Must(t, err)
+	defer back.Close() //nolint:errcheck // the test is over
+	formattest.Must(t, back.releaseHosted(t.Context(), p.Hosted))
+	for name, fd := range map[string]int{"original": server, "restored": back.sockets[0].fd()} {
+		buf := make([]byte, 8)
+		n, _ := unix.Read(fd, buf)
+		if _, err := unix.Read(fd, buf); n != 4 || !errors.Is(err, unix.ECONNRESET) {
+			t.Errorf("%s: %d bytes, then %v", name, n, err)
+		}
 	}
 }
