@@ -13,10 +13,10 @@ import (
 )
 
 // startUnderDaemons starts a job with the programs of from, in a cluster whose daemons can be replaced, and checkpoints it.
-func startUnderDaemons(c *cluster, from string) *stagedJob {
+func startUnderDaemons(c *cluster, from, network string) *stagedJob {
 	c = c.withPrograms(c.dir + "/bin")
 	release.Install(c.t, from, c.bins)
-	c.bootAgain(2, 1, "--daemon", c.bins+"/lamd run --network macvlan")
+	c.bootAgain(2, 1, "--network", network, "--daemon", c.bins+"/lamd run --network "+network)
 	s := c.startStaged("")
 	c.must("lam", "checkpoint", s.id.String())
 	return s
@@ -40,14 +40,25 @@ func (s *stagedJob) awaitCheckpoint() {
 func TestReleasedPodsAreAdopted(t *testing.T) {
 	tier.Cluster(t)
 	t.Parallel()
+	adoptPods(t, "macvlan", (*cluster).loseOnly)
+}
+
+// In the hosts' network, the release's pods cannot restore connections with today's, so a loss rebuilds all.
+func TestReleasedHostNetworkPodsAreAdopted(t *testing.T) {
+	tier.Cluster(t)
+	t.Parallel()
+	adoptPods(t, job.NetworkHost, (*cluster).loseNode)
+}
+
+func adoptPods(t *testing.T, network string, lose func(*cluster, job.ID, int)) {
 	forReleases(t, release.Since(release.Fourth), func(c *cluster, rel release.Commit) {
-		s := startUnderDaemons(c, rel.Programs(c.t))
+		s := startUnderDaemons(c, rel.Programs(c.t), network)
 		replaceDaemons(s.c, c.bins, "n1", "n2", "n3")
 		s.awaitCheckpoint()
 		if d := c.job(s.id); d.Recoveries > 0 {
 			c.t.Errorf("the pods were not adopted: %+v", d.Job)
 		}
-		s.c.loseOnly(s.id, 1)
+		lose(s.c, s.id, 1)
 		s.c.must("lam", "checkpoint", s.id.String())
 		s.pass(0, 1, 2)
 		s.wantUndisturbed(s.endsWith(0))
@@ -64,7 +75,7 @@ func TestReleasedProtocolIsRefused(t *testing.T) {
 		if rel == release.Fourth { // a downgrade
 			pods, daemons, refusal = daemons, pods, "written by a newer release"
 		}
-		s := startUnderDaemons(c, pods)
+		s := startUnderDaemons(c, pods, "macvlan")
 		nodes := []job.NodeID{s.c.nodeOf(s.id, 0), s.c.nodeOf(s.id, 1)}
 		replaceDaemons(s.c, daemons, nodes...)
 		for _, node := range nodes {
