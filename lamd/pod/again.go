@@ -81,6 +81,7 @@ func (s *supervisor) startAgain(ctx context.Context) error {
 			return err
 		}
 	}
+	s.mpi.Resume() // see Renamed
 	return s.procs.StartRanks(ctx, s.tellStarted)
 }
 

@@ -320,8 +320,10 @@ func (s *supervisor) GiveUp(ctx context.Context, e job.Epoch) error {
 	return err
 }
 
-// Renamed implements phase.Work.
+// Renamed implements phase.Work. Until they are frozen, the ranks still run in the old incarnation, and may abort because
+// of the lost node. So PMI pauses first, and the rollback discards their requests.
 func (s *supervisor) Renamed(h podapi.Header) {
+	s.mpi.Pause()
 	s.header.Store(&h)
 	s.events.SetIncarnation(h.Incarnation)
 }
