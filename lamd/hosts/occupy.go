@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/keep"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/membership"
@@ -60,11 +61,14 @@ const crowdMax = 20 * time.Second
 //
 // Expected errors: *apierror.Error that names a port in use, or says that too few are free.
 func (b *boot) occupy(ctx context.Context, word string) error {
-	from := b.o.Ports.usual()
+	from := b.o.Ports
+	if from == (Ports{}) {
+		return b.occupyDefault(ctx, word)
+	}
 	for begin := time.Now(); ; {
 		for _, i := range rand.Perm(from.clusters()) { // two boots that tried the same order would collide at each step
 			b.settlePorts(from.First + i*perCluster)
-			if busy, err := b.listen(ctx, word); !busy || b.o.Ports == (Ports{}) {
+			if busy, err := b.listen(ctx, word); !busy {
 				return err
 			}
 		}
@@ -76,6 +80,17 @@ func (b *boot) occupy(ctx context.Context, word string) error {
 			return apierror.New(apierror.Refused, "in ports %v there are no %d in a row that are free on all hosts; `ss -tulnp` lists those in use", from, perCluster).WithExit(job.ExitNoNodes)
 		}
 		wait.Sleep(ctx, rand.N(time.Second))
+	}
+}
+
+// occupyDefault waits a moment for ports that are in use: `lam halt` returns when the ranks of other hosts have ended, and
+// their daemons end after that.
+func (b *boot) occupyDefault(ctx context.Context, word string) error {
+	b.settlePorts(membership.DefaultPort)
+	for begin := time.Now(); ; wait.Sleep(ctx, askEvery) {
+		if busy, err := b.listen(ctx, word); !busy || time.Since(begin) > keep.StopGrace {
+			return err
+		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
 )
@@ -88,4 +89,26 @@ func TestKept(t *testing.T) {
 		t.Errorf("not free after its end: %v", err)
 	}
 	p.close()
+}
+
+// TestBootAfterHalt: a boot names a default port that stays in use, and gets one whose daemon is ending.
+func TestBootAfterHalt(t *testing.T) {
+	at := loopback()[0]
+	daemon, err := new(net.ListenConfig).Listen(t.Context(), "tcp", netip.AddrPortFrom(at, 7947).String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := call(t.Context(), at.String(), []string{os.Args[0], "agent"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.close()
+	b := &boot{o: Options{Network: "host"}, hosts: []*host{{s: s, addr: at}}}
+	if err := b.occupy(t.Context(), "word"); err == nil || !strings.Contains(err.Error(), "TCP port 7947 ") {
+		t.Errorf("beside a daemon: %v", err)
+	}
+	time.AfterFunc(askEvery, func() { _ = daemon.Close() })
+	if err := b.occupy(t.Context(), "word"); err != nil {
+		t.Errorf("after its end: %v", err)
+	}
 }
