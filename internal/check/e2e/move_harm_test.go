@@ -172,3 +172,20 @@ c = l.accept()[0]; c.sendall(b"before\n"); c.sendall(c.recv(100))`, sitetest.Log
 	}
 	server.endsWith(0)
 }
+
+// A rank that starts one command after another has other processes at the last stop of a move than in the rounds before it.
+// The standby is built again then, and nothing is rolled back.
+func TestMoveOfChangingProcesses(t *testing.T) {
+	tier.Cluster(t)
+	t.Parallel()
+	asOneUser(t, func(t *testing.T, u user) {
+		c := boot(t, u, 2, 1)
+		r := c.onTwoNodes(nil, `echo at a; until [ -e $HOME/a ]; do sleep 0.005; done`)
+		c.drain(1, 1)
+		c.drain(1, 0)
+		c.must("/bin/touch", "a")
+		if r.endsWith(0); strings.Contains(r.err.String(), "rolling back") {
+			t.Errorf("mpirun said:\n%s", r.err.String())
+		}
+	})
+}

@@ -154,12 +154,12 @@ func prepareInterception(ctx context.Context, init Init, m *image.Manifest) (err
 	return err
 }
 
-// watchUDP tells init the descriptor numbers of the UDP sockets that have addresses.
+// watchUDP tells init the descriptor numbers of the UDP sockets that have addresses. The outline of a move describes no socket.
 func watchUDP(ctx context.Context, init Init, m *image.Manifest) (err error) {
 	o := witness.Order{Op: witness.WatchUDP}
 	for i := range m.Processes {
 		for _, fd := range m.Processes[i].FDs {
-			if u := m.Description(fd.Desc).UDP; u != nil && u.Local != "" && !slices.Contains(o.Numbers, fd.Num) {
+			if d := m.Description(fd.Desc); d != nil && d.UDP != nil && d.UDP.Local != "" && !slices.Contains(o.Numbers, fd.Num) {
 				o.Numbers = append(o.Numbers, fd.Num)
 			}
 		}
