@@ -31,7 +31,7 @@ var (
 	chaosLogs = flag.String("logs", "", "chaos: directory that keeps the logs of rounds that failed")
 )
 
-// patience is how long a job may take to be protected again, or to make progress, when no fault is left.
+// patience is how long a job may take to be protected again, or to end, when no fault is left.
 const patience = 2 * time.Minute
 
 // TestChaos plays the plans of internal/check/chaos, each on a cluster of its own: a few fixed ones,
@@ -135,24 +135,11 @@ func (r *round) play(interrupt context.Context, t *testing.T, u user) {
 		}
 		end.Blows++
 	}
-	end.Hung = end.Hung || !r.awaitEnd(over, len(want.output))
+	end.Hung = end.Hung || !eventually(patience, over)
 	if interrupt.Err() != nil {
 		t.Skip("interrupted")
 	}
 	r.judge(end, want)
-}
-
-// awaitEnd waits for as long as the job prints more of its output, which has size bytes. No fixed time fits a wide job: one
-// that was rolled back into MPI_Init spins there for a minute on two cores, and then has all its steps to do.
-func (r *round) awaitEnd(over func() bool, size int) bool {
-	printed := func() int { return min(size, len(r.client.out.String())) }
-	for !over() {
-		before := printed()
-		if !eventually(patience, func() bool { return over() || printed() > before }) {
-			return false
-		}
-	}
-	return true
 }
 
 // judge gives the round its verdict.
