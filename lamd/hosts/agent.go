@@ -40,8 +40,8 @@ func AgentMain(ctx context.Context, args []string, in io.Reader, out io.Writer, 
 	if len(args) == 3 && args[0] == stageOf {
 		return examineStage(ctx, args[1], args[2], in, out)
 	}
-	if slices.Contains(args, connectBack) {
-		c, err := dialCaller(ctx)
+	if at := slices.Index(args, connectBack); at >= 0 {
+		c, err := dialCaller(ctx, args[at+1:])
 		if err != nil {
 			fmt.Fprintln(out, "lamd:", err) // standard error may lead nowhere
 			return job.ExitNoNodes

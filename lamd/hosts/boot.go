@@ -58,6 +58,11 @@ type Options struct {
 	// LaunchAll, if set, replaces Launcher and Ship. It is a command that runs its arguments once on every host,
 	// with its own environment, and with the host's name in SLURMD_NODENAME.
 	LaunchAll []string
+
+	// StartOn, if set, replaces all three. It returns the command that runs argv on a host, and ends with it. That
+	// need not pass on streams or variables: the agent reads its credentials in SharedDir, which all hosts see.
+	StartOn   func(host string, argv []string) []string
+	SharedDir string
 }
 
 // DefaultLauncher is ssh without any prompts.
@@ -86,7 +91,7 @@ type boot struct {
 	roll  *roll     // of the cluster that the hosts are to join, nil for a new one
 
 	stalled  []string      // as in lookOrder
-	together *together     // nil: each host has a launcher of its own
+	starters []*starter    // of agents that connect back; none: the agents talk through their launchers
 	advanced chan struct{} // see advance
 
 	saying sync.Mutex // serialises o.Say
@@ -173,14 +178,11 @@ func (b *boot) close() {
 			s.close()
 		}
 	})
-	if b.together == nil {
-		return
-	}
 	patience := goodbyeMax
 	if slices.ContainsFunc(b.hosts, func(h *host) bool { return h.s == nil || !h.s.ending.Load() }) {
-		patience = acknowledgeMax // it may wait for a host that is dead
+		patience = acknowledgeMax // a starter may wait for a host that is dead
 	}
-	b.together.close(patience)
+	nodeapi.AtMost(-1, len(b.starters), func(i int) { b.starters[i].close(patience) })
 }
 
 // say reports progress to the user.
@@ -238,7 +240,7 @@ func (b *boot) refusal(errs []error) error {
 func (b *boot) call(ctx context.Context, h *host) error {
 	here, err := thisMachine()
 	switch {
-	case b.together != nil:
+	case b.starters != nil:
 		err = nil
 	case err == nil && here.Hostname == h.entry.Host && filepath.Base(b.o.Launcher[0]) == "ssh":
 		err = h.startAgent(ctx, nil, b.o.Lamd) // many sites forbid logins from a host to itself
@@ -278,7 +280,7 @@ func (b *boot) fits(f Facts) error {
 func (b *boot) look(ctx context.Context) error {
 	ctx, cancel := b.whileAdvancing(ctx, lookMax)
 	defer cancel()
-	if b.o.LaunchAll != nil {
+	if b.o.LaunchAll != nil || b.o.StartOn != nil {
 		addrs, err := ownAddresses()
 		if err == nil {
 			err = b.callAll(ctx, addrs)

@@ -24,14 +24,14 @@ type Held struct {
 }
 
 // Hold is Boot for a cluster that ends with its caller, or with the heir if the caller's
-// host dies, and leaves nothing. It needs o.Told.
+// host dies, and leaves nothing. It needs o.Told. The zero Heir is none.
 //
 // Expected errors: those of Boot.
 func Hold(ctx context.Context, o Options, heir Heir) (*Held, error) {
 	b := newBoot(o)
 	b.stalled = heir.NoMajority
 	_, err := b.bringUp(ctx)
-	if err == nil {
+	if err == nil && len(heir.Command) > 0 {
 		err = b.each(func(h *host) error { return h.s.ask(ctx, doHeir, heir, nil) })
 	}
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -21,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
@@ -28,7 +30,8 @@ import (
 
 // The agents that Options.LaunchAll starts get an argument and a variable, and connect back to the caller. They do
 // not talk through the launcher: srun kills a step on all nodes when its connection to one of them breaks, whatever
-// its options say. It drops that connection without harm once the task has closed its output.
+// its options say. It drops that connection without harm once the task has closed its output. Those of Options.StartOn
+// get the file of the ticket and the name of their host as two more arguments.
 const (
 	connectBack    = "--connect"
 	ticketVariable = "LAM_AGENT_TICKET"
@@ -44,8 +47,9 @@ type ticket struct {
 // noKeepAlive lets a connection outlast an outage of the network, or of its other end: the cluster judges those.
 const noKeepAlive = -1
 
-// together is the one launcher of all agents.
-type together struct {
+// starter is a command that runs the agent of one host, or those of all.
+type starter struct {
+	host  string // "" for all
 	said  lastWords
 	kill  context.CancelFunc
 	ended chan struct{}
@@ -61,7 +65,9 @@ func (b *boot) callAll(ctx context.Context, addrs []netip.Addr) error {
 		return err
 	}
 	defer d.close()
-	if b.together, err = launchAll(ctx, slices.Concat(b.o.LaunchAll, []string{b.o.Lamd, "agent", connectBack}), d.ticket); err != nil {
+	ended, remove, err := b.startAgents(ctx, d.ticket)
+	defer remove()
+	if err != nil {
 		return err
 	}
 	missing := map[string]*host{}
@@ -70,23 +76,27 @@ func (b *boot) callAll(ctx context.Context, addrs []netip.Addr) error {
 	}
 	for len(missing) > 0 {
 		var why string
+		var culprit *starter
 		select {
 		case s := <-d.guests:
 			if h := missing[s.host]; h != nil {
 				delete(missing, s.host)
-				h.s = b.together.adopt(s)
+				h.s = b.starterOf(s.host).adopt(s)
 				b.advance()
 			} else {
 				s.cancel()
 			}
 			continue
-		case <-b.together.ended:
-			why = fmt.Sprintf("its launcher has ended with status %d", exitStatus(b.together.err))
+		case culprit = <-ended:
+			why = fmt.Sprintf("its launcher has ended with status %d", exitStatus(culprit.err))
+			if culprit.host != "" {
+				missing = map[string]*host{culprit.host: nil}
+			}
 		case <-ctx.Done():
-			why = "none has connected in time"
+			why, culprit = "none has connected in time", b.starterOf(slices.Min(slices.Collect(maps.Keys(missing))))
 		}
 		return apierror.New(apierror.Unavailable, "no agent on %s: %s%s; these hosts must be up, have %s, and reach TCP ports %v of this one",
-			job.NodeList(b.names(func(h *host) bool { return h.s == nil })), why, b.together.said.suffix(), b.o.Lamd, b.o.Ports.usual()).WithExit(job.ExitNoNodes)
+			job.NodeList(b.names(func(h *host) bool { _, is := missing[h.entry.Host]; return is })), why, culprit.said.suffix(), b.o.Lamd, b.o.Ports.usual()).WithExit(job.ExitNoNodes)
 	}
 	return nil
 }
@@ -102,30 +112,57 @@ func ownAddresses() (addrs []netip.Addr, err error) {
 	return addrs, err
 }
 
-func launchAll(ctx context.Context, line []string, t ticket) (*together, error) {
+// startAgents sets b.starters, each of which is sent to ended when it ends. remove removes the file of the ticket.
+func (b *boot) startAgents(ctx context.Context, t ticket) (_ <-chan *starter, remove func(), _ error) {
+	agent, ended := []string{b.o.Lamd, "agent", connectBack}, make(chan *starter, len(b.hosts))
 	text, err := json.Marshal(t)
 	if err != nil {
-		return nil, fmt.Errorf("encode ticket: %w", err)
+		return nil, func() {}, fmt.Errorf("encode ticket: %w", err)
 	}
-	l := &together{ended: make(chan struct{})}
+	if b.o.StartOn == nil {
+		return ended, func() {}, b.launch(ctx, "", slices.Concat(b.o.LaunchAll, agent), ended, ticketVariable+"="+string(text))
+	}
+	f, err := os.CreateTemp(b.o.SharedDir, ".ticket-")
+	if err != nil {
+		return nil, func() {}, fmt.Errorf("store the ticket of the agents: %w", err)
+	}
+	_, err = f.Write(text)
+	err = errors.Join(err, f.Close())
+	for _, h := range b.hosts {
+		if name := h.entry.Host; err == nil {
+			err = b.launch(ctx, name, b.o.StartOn(name, append(slices.Clone(agent), f.Name(), name)), ended)
+		}
+	}
+	return ended, func() { _ = os.Remove(f.Name()) }, err // the ticket is void once the door is closed
+}
+
+// launch adds a starter with more variables.
+func (b *boot) launch(ctx context.Context, host string, line []string, ended chan<- *starter, env ...string) error {
+	l := &starter{host: host, ended: make(chan struct{})}
 	ctx, l.kill = context.WithCancel(context.WithoutCancel(ctx)) // its end has to be orderly
 	cmd := launcherCommand(ctx, line, &l.said)
 	cmd.Stdout = &l.said
-	cmd.Env = append(os.Environ(), ticketVariable+"="+string(text))
+	cmd.Env = append(os.Environ(), env...)
 	if err := cmd.Start(); err != nil {
 		l.kill()
-		return nil, cannotStart(cmd, err)
+		return cannotStart(cmd, err)
 	}
+	b.starters = append(b.starters, l)
 	go func() {
 		defer close(l.ended)
 		defer l.kill()
 		l.err = cmd.Wait()
+		ended <- l
 	}()
-	return l, nil
+	return nil
+}
+
+func (b *boot) starterOf(host string) *starter {
+	return b.starters[slices.IndexFunc(b.starters, func(l *starter) bool { return l.host == "" || l.host == host })]
 }
 
 // adopt makes a session end with the launcher: a dead host does not close its connection.
-func (l *together) adopt(s *session) *session {
+func (l *starter) adopt(s *session) *session {
 	s.said = &l.said
 	go func() {
 		<-l.ended
@@ -135,7 +172,7 @@ func (l *together) adopt(s *session) *session {
 }
 
 // close gives the launcher some time to end by itself, and then kills it.
-func (l *together) close(patience time.Duration) {
+func (l *starter) close(patience time.Duration) {
 	defer time.AfterFunc(patience, l.kill).Stop()
 	<-l.ended
 }
@@ -241,9 +278,17 @@ func (r requests) Close() error {
 }
 
 // dialCaller returns the connection of an agent that has a ticket, and gives up its standard output and error.
-func dialCaller(ctx context.Context) (net.Conn, error) {
+// args follow connectBack.
+func dialCaller(ctx context.Context, args []string) (_ net.Conn, err error) {
+	text, name := []byte(os.Getenv(ticketVariable)), os.Getenv(nameVariable)
+	if len(args) == 2 {
+		if text, err = statefile.Read(args[0], statefile.Small); err != nil {
+			return nil, fmt.Errorf("%w: all hosts of the job must see the directory of its checkpoints (--lam-dir)", err)
+		}
+		name = args[1]
+	}
 	var t ticket
-	if err := json.Unmarshal([]byte(os.Getenv(ticketVariable)), &t); err != nil || t.Identity == nil {
+	if err := json.Unmarshal(text, &t); err != nil || t.Identity == nil {
 		return nil, fmt.Errorf("%s is not set by lam: the launcher must pass on its environment", ticketVariable)
 	}
 	_ = os.Unsetenv(ticketVariable) // fails only for a malformed name
@@ -256,7 +301,7 @@ func dialCaller(ctx context.Context) (net.Conn, error) {
 		err = errors.Join(unix.Dup3(int(null.Fd()), unix.Stdout, 0), unix.Dup3(int(null.Fd()), unix.Stderr, 0), null.Close())
 	}
 	if err == nil {
-		err = json.NewEncoder(c).Encode(os.Getenv(nameVariable))
+		err = json.NewEncoder(c).Encode(name)
 	}
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
