@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
@@ -143,7 +142,7 @@ func (f *follower) worthFollowing(s *spot) bool {
 	if f.isJournaled(name) {
 		return true
 	}
-	if aside.Disposable(name) || vfs.Below(name, mask.Spool) || strings.Contains(name, "/"+PlacePrefix) || strings.Contains(name, "/"+aside.Prefix) {
+	if aside.Disposable(name) || strings.Contains(name, "/"+PlacePrefix) || strings.Contains(name, "/"+aside.Prefix) {
 		return false
 	}
 	return f.j.outside.Scratch == nil || !f.j.outside.Scratch.Temporary(strings.TrimSuffix(name, " (deleted)"))

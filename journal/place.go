@@ -26,7 +26,7 @@ func (j *Journal) cover() error {
 		}
 	}
 	for _, v := range j.volumes {
-		if err := errors.Join(v.share(), v.activate(j.cfg.Alone, &j.switches)); err != nil {
+		if err := errors.Join(v.share(j.cfg), v.activate(j.cfg.Alone, &j.switches)); err != nil {
 			return fmt.Errorf("journal: %s: %w", v.store.Roots[0].Path, err)
 		}
 		v.shared = append(v.shared, v.untried()...)
@@ -96,11 +96,15 @@ func (v *volume) close() {
 	v.events = nil
 }
 
-// share publishes which directories are covered, and finds other jobs that cover them.
-func (v *volume) share() error {
+// share publishes which directories are covered, and finds other jobs that cover them. It says nothing of the
+// home directory, in which PBS and Grid Engine start every job.
+func (v *volume) share(c Config) error {
 	for _, r := range v.store.Roots {
 		if err := v.store.PublishRoot(r.Path, string(r.ID)); err != nil {
 			return err
+		}
+		if slices.Contains(c.Caches(), path.Join(r.Path, homeCaches[0])) {
+			continue
 		}
 		for _, dir := range []string{path.Dir(r.Path), r.Path} {
 			all, _ := os.ReadDir(dir)

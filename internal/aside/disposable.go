@@ -1,6 +1,9 @@
 package aside
 
-import "github.com/lampause/lampause/job"
+import (
+	"github.com/lampause/lampause/internal/mask"
+	"github.com/lampause/lampause/job"
+)
 
 // Disposable reports whether a file outside of a job's directories is a cache, or temporary space of the
 // job or of its MPI. No result depends on whether it is rolled back.
@@ -8,6 +11,7 @@ func Disposable(path string) bool {
 	const hex = "[0-9a-f][0-9a-f][0-9a-f][0-9a-f]"
 	return IsCache(path) || IsSession(path) || job.Exempt(path, []string{
 		"/dev", "/proc", "/sys",
+		mask.Spool,         // where lampause's commands in a batch script reach its checkpoints
 		"lam-" + hex + hex, // the private directory under lam batch
 	})
 }
