@@ -1,5 +1,5 @@
 // Package batch keeps batch jobs alive over time limits, preemption and the loss of nodes. It is the
-// part of lam behind sbatch, protect, srun, batch and proc, and is of no use to other programs.
+// part of lam behind sbatch, qsub, bsub, protect, srun, batch and proc, and is of no use to other programs.
 //
 // [Product] is its only entry. The work is done by its internal packages:
 //
@@ -9,7 +9,8 @@
 //	catalog   lists, resumes and cleans up a user's jobs
 //	carry     takes a program through the runs of its job; its comment lists the packages below it
 //	solo      the engine on one node, without a daemon
-//	slurm     the engine on several nodes: a cluster in the allocation
+//	nodes     the engine on several nodes: a cluster in the allocation
+//	slurm     places ranks as srun does, and takes over from a lost batch host
 package batch
 
 import (

@@ -92,6 +92,14 @@ func (v vars) launchInPods(l Launcher) {
 	}
 }
 
+// ReplaceAgent gives the launchers in a job of several pods another program in the place of ssh.
+func ReplaceAgent(env map[string]string, agent string) {
+	if v := vars(env); v[agentVariable] != "" {
+		v[agentVariable] = agent
+		v.reachPods(agent)
+	}
+}
+
 // hasStandIn reports whether the program is a protected script of Slurm. That has a stand-in for srun, through
 // which launchers place their ranks as under Slurm, and their daemons inherit the script's environment and limits.
 func (v vars) hasStandIn() bool { return v[ScriptVariable] == "1" && v["SLURM_JOB_ID"] != "" }

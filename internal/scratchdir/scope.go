@@ -68,13 +68,15 @@ func Find(env []string, work string, durable ...string) Scope {
 		return isUsersDir(dir) && filesys.KindAt(dir).Local() && !holdsAny(dir, durable)
 	}
 	for name, value := range vars {
-		if !scratchVariable.MatchString(name) || strings.HasPrefix(name, "LAM_") {
+		if !scratchVariable.MatchString(name) && name != "PBS_JOBDIR" || strings.HasPrefix(name, "LAM_") {
 			continue
 		}
 		switch dir := resolve(value); {
 		case name == "TMPDIR" && work != "" && !within(work, dir) && ours(dir) && isUsersDir(dir) && !holdsAny(dir, durable):
 			s.Named[name], s.PerJob = dir, append(s.PerJob, dir) // even on a file server, the site removes it after the run
-		case !usable(dir):
+		case name == "PBS_JOBDIR" && ours(dir) && isUsersDir(dir) && !holdsAny(dir, durable): // with sandbox=PRIVATE, likewise
+			s.Named[name], s.PerJob = dir, append(s.PerJob, dir)
+		case !usable(dir), name == "PBS_JOBDIR":
 		case name == "SLURM_TMPDIR", name == "PBS_JOBFS", ours(dir), ours(filepath.Dir(dir)):
 			s.Named[name], s.PerJob = dir, append(s.PerJob, dir)
 		case name == "TMPDIR" && within(work, dir) && isGenerated(dir, vars["USER"]) && !s.hasJobID(filepath.Base(dir)):

@@ -49,7 +49,7 @@ func Run(ctx context.Context, cfg Config) (unix.WaitStatus, error) {
 		err = errors.Join(err, c.step.Close())
 	}
 	if c.Observe != nil {
-		c.Observe(c.step, &End{status, err})
+		c.Observe(c.step, &End{status, err, c.cancelled})
 	}
 	return status, err
 }
@@ -66,6 +66,7 @@ func (c *carrier) carry(ctx context.Context) (unix.WaitStatus, error) {
 	}
 	if err != nil && told != nil {
 		if o, oerr := c.System.Outlook(ctx); oerr == nil && o.Fate == system.Cancelled {
+			c.cancelled = true
 			return unix.WaitStatus(number(told)), c.step.Forget(ctx)
 		}
 		err = errors.Join(c.exit(ctx), c.step.Close()) // Rescue looks for steps that nobody runs
@@ -105,6 +106,7 @@ type carrier struct {
 	said          atomic.Int64  // bytes of messages since start
 	printedBefore string        // Mark.Printed of the checkpoint that it has resumed from
 	backup        *ledger.Backup
+	cancelled     bool // as in End
 }
 
 // run returns the record of the newest run.

@@ -35,6 +35,7 @@ type Config struct {
 	Quiet    bool              // say only what went wrong
 	Cluster  bool              // the program is a job on several nodes, each with temporary files of its own
 
+	View       *system.View  // of a program on one node; nil: it sees the job as it is
 	Script     Script        // nil unless the program is the whole batch script
 	Shell      *shell.Script // that has made the call; nil: its lines are not guarded
 	Launch     Launch
@@ -63,6 +64,8 @@ type Config struct {
 type End struct {
 	Status unix.WaitStatus
 	Err    error
+
+	Cancelled bool // by the job's owner
 }
 
 // Launch returns what is started for the program of a job's n-th call. If it is nil, that is the program itself.

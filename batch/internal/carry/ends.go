@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -110,6 +111,7 @@ func (d *driver) end(ctx context.Context, e machine.End) (unix.WaitStatus, error
 		d.account(0)
 		if e.Outcome == machine.Discarded {
 			d.failure = nil // it was not wanted any more
+			d.cancelled = !slices.Contains(d.rules.RerunCodes, e.Status.ExitStatus()) && !d.requeuedItself()
 		}
 		return e.Status, errors.Join(d.failure, d.program.Close(), d.streams.Drain(), d.step.Forget(ctx))
 	case machine.Killed:

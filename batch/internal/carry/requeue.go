@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/host"
+	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/machine"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/usertext"
 )
 
 // prepareNextRun gives programs that run beside this one their time for a last
@@ -71,11 +74,17 @@ func (q *requeuer) requeue(ctx context.Context, orSuccessor bool) machine.Requeu
 
 // resumeHint tells people how another job resumes this one.
 func (c *carrier) resumeHint() string {
-	switch j := &c.step.Ledger.Job; {
+	j, number := &c.step.Ledger.Job, ""
+	if run, ok := c.System.(system.Run); ok && run.ScriptPath() != "" {
+		number = usertext.ShellWord(run.ID())
+	} else if c.Successor != nil {
+		number = j.Number
+	}
+	switch {
 	case j.ID == "":
 		return ""
-	case c.Successor != nil && j.Number != "":
-		return fmt.Sprintf(" (lam resume %s continues it, or a job with %s=%s in its environment)", j.Number, system.JobVariable, j.ID)
+	case number != "":
+		return fmt.Sprintf(" (lam resume %s continues it, or a job with %s=%s in its environment)", number, system.JobVariable, j.ID)
 	default:
 		return j.ResumeHint()
 	}
@@ -98,17 +107,33 @@ func (c *carrier) elsewhere(ctx context.Context, err error) error {
 		}
 	}
 	r.Unfit = append(r.Unfit, host.Name())
+	otherCPU := hasOtherCPU(c.step, c.images)
 	if serr := errors.Join(c.restoreOutput(ctx), c.step.Save(), c.exit(ctx)); serr != nil {
 		return errors.Join(err, serr)
 	}
 	if rerr := c.System.Requeue(ctx, !several); rerr != nil {
 		return errors.Join(err, rerr)
 	}
-	if s, ok := c.System.(*system.Slurm); ok && errors.Is(err, image.ErrMismatch) {
+	if s, ok := c.System.(*system.Slurm); ok && errors.Is(err, image.ErrMismatch) && otherCPU {
 		s.RequestFeatures(ctx)
 	}
 	c.Say("tried again in another run: " + err.Error())
 	return system.ErrSaved
+}
+
+// hasOtherCPU reports whether this node's processor is of another kind than that of the newest checkpoint.
+func hasOtherCPU(step *ledger.Step, images *image.JobDir) bool {
+	epochs, _ := step.Newest() // then there is none
+	here, err := image.LocalHost()
+	if len(epochs) == 0 || images == nil || err != nil {
+		return false
+	}
+	img, err := images.Summary(epochs[0], 0)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = img.Close() }() // read only
+	return !slices.Equal(img.Manifest().Host.CPU, here.CPU)
 }
 
 // keepShape has the next runs ask for the shape in which the program started, and returns that of this run.

@@ -20,16 +20,20 @@ func (c *carrier) adoptRules() error {
 		return nil
 	}
 	system.ShareSuccessor(c.System, ledger.SubmitOnce(c.Dir, c.System, func(id string) { c.tell("the job continues as %s", id) }))
-	if c.rules.Nodes > 1 {
-		c.Say(fmt.Sprintf("this job has %d nodes, but only processes on %s are protected: mpiexec does not use the other nodes, "+
-			"and what ssh, qrsh or pbsdsh start there is not checkpointed. Request one node", c.rules.Nodes, host.Name()))
-	}
 	// Jobs start in the home directory, and scripts change to the submit directory themselves.
 	home, submitted := host.HomeDir(), host.Resolved(c.System.Home())
 	if host.Resolved(c.Program.Dir) == home && c.System.Home() != "" && !job.Within(submitted, []string{home}) {
 		c.Scope.Dirs = append(slices.Clip(c.Scope.Dirs), submitted)
 	}
 	return c.openSandbox()
+}
+
+// applyView gives a program that starts on one node host files that outlast the run.
+func (c *starter) applyView() (err error) {
+	if c.View != nil {
+		c.Program.Env, err = c.View.Apply(c.Program.Env, c.step.ScriptDir())
+	}
+	return err
 }
 
 // checkSuccessor keeps a successor from starting its script again over the results, if the checkpoints are gone.

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/slurmtest"
 	"github.com/lampause/lampause/internal/check/tier"
@@ -28,7 +29,7 @@ func counted(t *testing.T, steps int) string {
 
 // notes are the lines of lam, of srun and of Slurm itself in the output of a job, and what Open MPI
 // says of a user without a shell.
-var notes = regexp.MustCompile(`(?m)^((lam|srun|slurmstepd\S*): |\[\S+\] WARNING: local probe ).*\n`)
+var notes = regexp.MustCompile(`(?m)^(lam: |` + system.SlurmNotice + `|\[\S+\] WARNING: local probe ).*\n`)
 
 // install puts lam and the program into the directory that all nodes share.
 func install(t *testing.T, dir string) {

@@ -15,7 +15,7 @@ import (
 type Script interface {
 	// Install puts what the script needs into dir, which is the same in every run. It returns the command that
 	// starts the script, and Around.Covers.
-	Install(dir string, resumes bool) (argv []string, covers []Mount, err error)
+	Install(ctx context.Context, dir string, resumes bool) (argv []string, covers []Mount, err error)
 	// Requeued reports whether the script that is installed in dir has requeued its own job.
 	Requeued(dir string) bool
 	// IsJob reports whether the job ends with the script; otherwise another script has called it.
@@ -45,7 +45,7 @@ func (c *starter) installScript(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	c.Program.Argv, c.covers, err = c.Script.Install(c.step.ScriptDir(), len(epochs) > 0)
+	c.Program.Argv, c.covers, err = c.Script.Install(ctx, c.step.ScriptDir(), len(epochs) > 0)
 	c.watched.boundaries = c.Script.Boundaries()
 	if err != nil && len(c.step.Record.Runs) == 0 {
 		err = errors.Join(err, c.step.Forget(ctx))

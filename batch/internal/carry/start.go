@@ -88,7 +88,7 @@ func (c *starter) startNew(ctx context.Context, afresh bool) error {
 	} else {
 		c.report(job.Notes(job.NoteInfo, startfiles.GroupWarning(ctx, c.Program.Dir)))
 		if err = c.space.MakeTemp(); err == nil {
-			err = c.packStart()
+			err = errors.Join(c.applyView(), c.packStart())
 		}
 	}
 	if err == nil {

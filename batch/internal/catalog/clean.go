@@ -10,7 +10,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/script"
-	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/known"
 )
 
 // busy returns an error unless the job is known to be out of the queue, or the user says that it has ended.
@@ -47,7 +47,7 @@ func (j *Job) Removable(ended bool) error {
 
 // Remove removes what a Removable job has left. It asks the batch system again, as the survey may be out of date.
 func (j *Job) Remove(ctx context.Context, ended bool) error {
-	q := system.NewClient(j.getenv)
+	q := known.NewClient(j.getenv)
 	if j.ledger.Dir != "" {
 		return j.owners.Remove(ctx, q, ended)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/known"
 )
 
 // Survey is one look at the user's jobs.
@@ -32,7 +33,7 @@ type Survey struct {
 
 // Find finds the jobs of the index, those beside them, and those in more directories of checkpoints.
 func Find(getenv func(string) string, warn func(error), dirs ...string) *Survey {
-	s := &Survey{getenv: getenv, queues: system.NewLister(getenv), index: IndexOf(getenv), known: map[string]bool{}, arrays: map[string]bool{}}
+	s := &Survey{getenv: getenv, queues: system.NewLister(getenv, known.Schedulers()...), index: IndexOf(getenv), known: map[string]bool{}, arrays: map[string]bool{}}
 	var entries []entry
 	for e, err := range s.index.entries {
 		if err != nil {
@@ -72,9 +73,14 @@ func Find(getenv func(string) string, warn func(error), dirs ...string) *Survey 
 		j.entries = append(j.entries, e)
 	}
 	for _, j := range s.Jobs {
-		slices.SortFunc(j.entries, func(a, b entry) int { return byNumber(a.Job, b.Job) })
+		slices.SortFunc(j.entries, func(a, b entry) int { return cmp.Or(a.Began.Compare(b.Began), byNumber(a.Job, b.Job)) })
+		newest := j.ResumedAs
+		j.ResumedAs = nil
 		for _, e := range j.entries {
 			j.addHeir(system.PlainName(e.Job))
+		}
+		for _, name := range newest {
+			j.addHeir(name)
 		}
 		for _, name := range j.names() {
 			s.known[name], s.arrays[arrayOf(name)] = true, true
@@ -99,13 +105,19 @@ func ledgersIn(dir string) (paths []string) {
 
 // arrayOf returns the full name of the array of a task; "" for other jobs.
 func arrayOf(name string) string {
-	if !strings.Contains(shortID(name), "_") {
+	if id := system.ParseName(name); id.Kind == system.KindPBS && subjobIndex.MatchString(id.Number) {
+		return system.JobID(subjobIndex.ReplaceAllString(id.Number, "[]"))
+	} else if id.Kind == system.KindPBS || !strings.Contains(shortID(name), "_") {
 		return ""
 	}
 	return name[:strings.LastIndexByte(name, '_')]
 }
 
-var digits = regexp.MustCompile(`\d+`)
+var (
+	digits      = regexp.MustCompile(`\d+`)
+	subjobIndex = regexp.MustCompile(`\[\d+\]`)
+	gridTask    = regexp.MustCompile(`^(\d+)\.(\d+)$`)
+)
 
 // byNumber orders names by the values of the numbers in them.
 func byNumber(a, b string) int {
@@ -116,7 +128,7 @@ func byNumber(a, b string) int {
 // Named returns the job that an id or a full name stands for, or the tasks of that array. It has an error, too,
 // if they are several jobs.
 func (s *Survey) Named(word string) (jobs []*Job, _ error) {
-	if strings.Contains(word, "[") { // a task of PBS
+	if word = gridTask.ReplaceAllString(word, "${1}_$2"); strings.Contains(word, "[") { // a task of PBS or LSF
 		word = system.FileName(word)
 	}
 	meant, twice := map[string]bool{}, false
@@ -153,6 +165,9 @@ func FullName(j *Job, word string) string {
 
 func answersTo(name, word string) bool {
 	id := shortID(name)
+	if strings.Contains(id, "[") {
+		id = strings.TrimPrefix(name, "job-")
+	}
 	number, _, _ := strings.Cut(id, ".") // PBS adds its server
 	return name != "" && (word == name || word == id || (word == number || word+"_" == number) && id != name)
 }
@@ -161,8 +176,8 @@ func inSlurm(name string) bool { return system.ParseName(name).Kind == system.Ki
 
 // shortID returns what the batch system calls the job of a full name, with the suffix of a namesake.
 func shortID(name string) string {
-	if inSlurm(name) {
-		return system.ParseName(name).Number + name[len(system.PlainName(name)):]
+	if id := system.ParseName(name); id.Kind == system.KindSlurm || id.Kind == system.KindPBS {
+		return id.Number + name[len(system.PlainName(name)):]
 	}
 	return strings.TrimPrefix(name, "job-")
 }

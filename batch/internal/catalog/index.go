@@ -52,8 +52,9 @@ type entry struct {
 	Job    string    `json:"job"`    // as system.Job.Own, with the suffix of a namesake
 	Ledger string    `json:"ledger"` // a directory; that of another job, if this one resumes it
 	Name   string    `json:"name"`
-	Time   time.Time `json:"time"`          // of the last change
-	Run    string    `json:"run,omitempty"` // as system.Job.Run
+	Time   time.Time `json:"time"`           // of the last change
+	Began  time.Time `json:"began,omitzero"` // of the first; releases up to 2683f688 have none
+	Run    string    `json:"run,omitempty"`  // as system.Job.Run
 	Runs   int       `json:"runs,omitempty"`
 
 	Identity system.Identity `json:"identity,omitzero"`
@@ -62,6 +63,7 @@ type entry struct {
 
 	Figures     Figures          `json:"figures,omitzero"`      // of the programs that have ended
 	ExitCode    *int             `json:"exit_code,omitempty"`   // of the last one
+	Cancelled   bool             `json:"cancelled,omitempty"`   // by its owner, which Slurm soon forgets
 	Whole       bool             `json:"whole,omitempty"`       // the job ends with that program
 	Note        string           `json:"note,omitempty"`        // for people: why lam itself has ended with ExitCode
 	Unprotected string           `json:"unprotected,omitempty"` // why it runs without checkpoints
@@ -110,6 +112,9 @@ func (x Index) update(name string, id system.Identity, change func(*entry)) erro
 		old := e
 		if change(&e); old.Run != "" && old.Run != e.Run && host.Resolved(old.Ledger) != host.Resolved(e.Ledger) && !gone(old.Ledger) {
 			x.archive(old)
+		}
+		if e.Time.IsZero() { // a new job
+			e.Began = time.Now()
 		}
 		e.Job, e.Time = old.Job, time.Now()
 		err := os.MkdirAll(string(x), 0o700)

@@ -119,7 +119,6 @@ func (j *Job) Current() string { return shortID(j.names()[len(j.ResumedAs)]) }
 func (j *Job) addHeir(name string) {
 	if name != "" && name != system.PlainName(j.Job) && !slices.Contains(j.names(), name) {
 		j.ResumedAs = append(j.ResumedAs, name)
-		slices.SortFunc(j.ResumedAs, byNumber)
 	}
 }
 
@@ -299,7 +298,7 @@ func (j *Job) state() State {
 		return Unknown
 	case j.stored != nil:
 		return Stored
-	case slurm == "CANCELLED":
+	case slurm == "CANCELLED", slurm == "" && j.last().Cancelled:
 		return Cancelled
 	case slurm == "COMPLETED", slurm == "" && j.ExitCode != nil && *j.ExitCode == 0:
 		return Done

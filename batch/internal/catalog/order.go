@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/known"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/internal/wait"
@@ -33,7 +34,7 @@ type Result struct {
 // Order gives an order to the jobs that Named and Inspect have returned for a word, and waits for all of them.
 // Under Slurm, VerbKill cancels the job, also in the queue.
 func (s *Survey) Order(ctx context.Context, word string, jobs []*Job, v ledger.Verb) []Result {
-	q, results := system.NewClient(s.getenv), make([]Result, len(jobs))
+	q, results := known.NewClient(s.getenv), make([]Result, len(jobs))
 	array, isArray := namedArray(word, jobs)
 	var failed error
 	if isArray && v == ledger.VerbKill { // at once, as waiting tasks would take the places of others

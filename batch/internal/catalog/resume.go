@@ -15,6 +15,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/known"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
@@ -30,6 +31,9 @@ type request struct {
 	Job     string          `json:"job"` // that was submitted so
 	Request *script.Request `json:"request"`
 }
+
+// Scheduler returns the job's batch system; nil for Slurm, and for one to which lam cannot submit.
+func (j *Job) Scheduler() system.Scheduler { return known.ByKind(j.owners.Calls.Identity(j.Job).Kind) }
 
 // Request returns how the job was submitted.
 //
@@ -64,8 +68,8 @@ func (j *Job) Request(warn func(string)) (*script.Request, error) {
 // ResumeAdvice says how the user continues a job that has a stored program. name is what the user calls the job.
 func (j *Job) ResumeAdvice(name string) string {
 	inSlurm := slices.ContainsFunc(j.names(), inSlurm)
-	if inSlurm && (j.stored.Step == ScriptStep || !gone(filepath.Join(j.Dir, requestName))) {
-		return fmt.Sprintf("`lam resume %s` continues it", name)
+	if inSlurm && j.stored.Step == ScriptStep || !gone(filepath.Join(j.Dir, requestName)) {
+		return fmt.Sprintf("`lam resume %s` continues it", usertext.ShellWord(name))
 	}
 	return j.byHand(inSlurm)
 }
@@ -76,10 +80,10 @@ func (j *Job) byHand(inSlurm bool) string {
 	switch {
 	case inSlurm:
 		return fmt.Sprintf("its script is not recorded; submit it with its options as before: %s=%s LAM_BATCH_DIR=%s sbatch --export=ALL SCRIPT", system.JobVariable, j.Job, dir)
-	case strings.HasPrefix(j.Job, "job-") && j.owners.Calls.Identity(j.Job).Kind == system.KindOther:
-		return fmt.Sprintf("lam submits only to Slurm; once the job has ended, submit it as before with %s=%s LAM_BATCH_DIR=%s in its environment. By hand, start it under setsid: each run needs a session of its own", system.JobVariable, j.Job, dir)
+	case strings.HasPrefix(j.Job, "job-") && slices.Contains([]system.Kind{system.KindOther, system.KindLSF}, j.owners.Calls.Identity(j.Job).Kind):
+		return fmt.Sprintf("lam cannot submit it; once the job has ended, submit it as before with %s=%s LAM_BATCH_DIR=%s in its environment. By hand, start it under setsid: each run needs a session of its own", system.JobVariable, j.Job, dir)
 	case strings.HasPrefix(j.Job, "job-"):
-		return fmt.Sprintf("lam submits only to Slurm; once the job has left the queue, submit it as before with two more variables, as by: qsub -v %s=%s,LAM_BATCH_DIR=%s SCRIPT", system.JobVariable, j.Job, dir)
+		return fmt.Sprintf("its script is not recorded; once the job has left the queue, submit it as before with two more variables, as by: qsub -v %s=%s,LAM_BATCH_DIR=%s SCRIPT", system.JobVariable, j.Job, dir)
 	}
 	if !j.stored.NamedByCommand() {
 		dir += " --lam-name " + j.stored.Step
@@ -91,7 +95,7 @@ func (j *Job) byHand(inSlurm bool) string {
 //
 // Expected errors: those of script.Submission.Again.
 func (s *Survey) Resume(ctx context.Context, j *Job, r *script.Request, sub *script.Submission) error {
-	if _, err := j.owners.CheckEnded(ctx, system.NewClient(s.getenv)); errors.As(err, &ledger.AliveError{}) { // squeue may hide it
+	if _, err := j.owners.CheckEnded(ctx, known.NewClient(s.getenv)); errors.As(err, &ledger.AliveError{}) { // squeue may hide it
 		return &apierror.Exit{Code: job.ExitUsage, Err: fmt.Errorf("cannot resume %s: %w", j.ID, err)}
 	}
 	if cluster := system.ParseName(j.names()[len(j.ResumedAs)]).Cluster; cluster != "" && cluster != s.queues.DefaultCluster(ctx) {
@@ -110,19 +114,16 @@ func resubmit(ctx context.Context, getenv func(string) string, l *ledger.Content
 	}
 	defer reserved.Close()
 	began, accepted := time.Now(), sub.Accepted
-	sub.Accepted = func(id, cluster string) {
-		if task := r.Task(); task != "" {
-			id += "_" + task
+	sub.Client, sub.Scheduler = known.NewClient(getenv), known.ByKind(r.System)
+	sub.Accepted = func(a script.Accepted) {
+		if a.Err == nil {
+			a.Err = errors.Join(l.AddWaiting(ctx, a.Name, a.Identity, true), reserved.Close())
+			_ = IndexOf(getenv).Submitted(a.Name, a.Identity, sub.Request().Name(), l.Dir, began) //nolint:errcheck // the ledger names it
 		}
-		name, identity, err := system.NewClient(getenv).Accepted(ctx, id, cluster)
-		if err == nil {
-			err = errors.Join(l.AddWaiting(ctx, name, identity, true), reserved.Close())
-			_ = IndexOf(getenv).Submitted(name, identity, sub.Request().Name(), l.Dir, began) //nolint:errcheck // the ledger names it
+		if a.Err != nil {
+			sub.Warn(fmt.Sprintf("job %s is submitted, but not recorded until it runs: %v", a.Number, a.Err))
 		}
-		if err != nil {
-			sub.Warn(fmt.Sprintf("job %s is submitted, but not recorded until it runs: %v", id, err))
-		}
-		accepted(id, cluster)
+		accepted(a)
 	}
 	return sub.Again(ctx, r, l.Dir)
 }

@@ -56,9 +56,8 @@ func (t *Tracker) Attach(ctx context.Context, cfg carry.Config) carry.Config {
 			return
 		}
 		if end == nil {
-			if t.ledger = step.Ledger; inSlurm {
-				t.missing = t.keepRequest(ctx, slurm.ID())
-			}
+			t.ledger = step.Ledger
+			t.missing = t.keepRequest(ctx)
 		}
 		t.observe(step, end)
 	}
@@ -74,7 +73,11 @@ func (t *Tracker) record(j system.Job, dir, name string, change func(*entry)) {
 			}
 			e.Runs++
 		}
-		e.Name = cmp.Or(e.Name, t.Getenv("SLURM_JOB_NAME"), t.Getenv("PBS_JOBNAME"), t.Getenv("JOB_NAME"), name)
+		if e.Name = cmp.Or(e.Name, t.Getenv("SLURM_JOB_NAME")); j.Identity.Kind != system.KindSlurm {
+			ofLSF, _, _ := strings.Cut(t.Getenv("LSB_JOBNAME"), ";") // it may be the text of the script
+			e.Name = cmp.Or(t.Getenv("PBS_JOBNAME"), ofLSF, t.Getenv("JOB_NAME"), e.Name)
+		}
+		e.Name, e.Cancelled = cmp.Or(e.Name, name), false
 		e.Ledger, e.Run, e.Whole, e.ExitCode, e.Note, e.Unprotected = dir, j.Run, t.Whole, nil, "", ""
 		e.Identity = j.Identity
 		change(e)
@@ -106,7 +109,7 @@ func (t *Tracker) observe(step *ledger.Step, end *carry.End) {
 		switch {
 		case end == nil || errors.Is(end.Err, system.ErrSaved):
 		case end.Err == nil:
-			e.ExitCode = exitCode(end.Status)
+			e.ExitCode, e.Cancelled = exitCode(end.Status), end.Cancelled
 		default:
 			code := apierror.ExitCode(end.Err)
 			if errors.As(end.Err, &ledger.Refusal{}) {
@@ -126,7 +129,7 @@ func Unprotected(ctx context.Context, getenv func(string) string, s system.Syste
 }
 
 // keepRequest stores how the job was submitted, unless an earlier run or call has done so.
-func (t *Tracker) keepRequest(ctx context.Context, id string) error {
+func (t *Tracker) keepRequest(ctx context.Context) error {
 	path, kept := filepath.Join(t.ledger.Dir, requestName), request{}
 	if format.Load(path, &kept) == nil && kept.Job == t.ledger.Job.Own() && kept.Request != nil {
 		t.request = kept.Request
@@ -134,19 +137,34 @@ func (t *Tracker) keepRequest(ctx context.Context, id string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	r, err := script.RequestOf(cmp.Or(t.cfg.Caller, os.Getpid()), func() (string, error) { return system.NewClient(t.Getenv).Control(ctx, "show", "job", id) })
+	r, err := t.readRequest(ctx)
 	if err != nil {
 		return err
 	}
 	if t.request = r; t.Whole {
 		r.Plain, r.Flags = false, t.Flags
-		fixed := []string{"--chdir=" + t.cfg.Program.Dir}
-		if !t.cfg.Cluster { // its processes stay together
-			fixed = append(fixed, "--nodes=1")
-		}
-		r.Options = append(r.Options, slices.DeleteFunc(fixed, func(o string) bool { return slices.Contains(r.Options, o) })...)
 	}
 	return format.Save(path, request{t.ledger.Job.Own(), r})
+}
+
+// readRequest finds out how the job was submitted.
+func (t *Tracker) readRequest(ctx context.Context) (*script.Request, error) {
+	caller := cmp.Or(t.cfg.Caller, os.Getpid())
+	switch s := t.cfg.System.(type) {
+	case system.Run:
+		return script.RequestIn(ctx, s, caller)
+	case *system.Slurm:
+		r, err := script.RequestOf(caller, func() (string, error) { return s.Control(ctx, "show", "job", s.ID()) })
+		if err == nil && t.Whole {
+			fixed := []string{"--chdir=" + t.cfg.Program.Dir}
+			if !t.cfg.Cluster { // its processes stay together
+				fixed = append(fixed, "--nodes=1")
+			}
+			r.Options = append(r.Options, slices.DeleteFunc(fixed, func(o string) bool { return slices.Contains(r.Options, o) })...)
+		}
+		return r, err
+	}
+	return nil, errors.New("lam cannot submit to this batch system")
 }
 
 // successor submits the job that resumes the one of an id after its end. Concurrent calls of a script share it.
@@ -158,13 +176,13 @@ func (t *Tracker) successor(ctx context.Context, after string) (id string, _ err
 	if err != nil {
 		return "", err
 	}
-	if heir := l.Calls.Heir; heir != "" && byNumber(heir, t.ledger.Job.Own()) > 0 {
+	if heir := l.Calls.Heir; heir != "" && heir != t.ledger.Job.Own() {
 		return shortID(heir), nil
 	}
 	var said strings.Builder
 	err = resubmit(ctx, t.Getenv, &l, *t.request, &script.Submission{
 		Command: script.Command{Options: []string{"--dependency=afterany:" + after}},
-		Stdout:  io.Discard, Stderr: &said, Warn: func(string) {}, Accepted: func(number, _ string) { id = number },
+		Stdout:  io.Discard, Stderr: &said, Warn: func(string) {}, Accepted: func(a script.Accepted) { id = a.Number },
 	})
 	if errors.Is(err, ledger.ErrTakenOver) {
 		return t.successor(ctx, after)

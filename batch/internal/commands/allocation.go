@@ -3,6 +3,7 @@ package commands
 import (
 	"context"
 
+	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/batch/internal/slurm"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/hostfile"
@@ -16,5 +17,9 @@ type Allocation interface {
 
 // NewAllocation returns the Slurm job in which this process runs.
 func NewAllocation(in *cmdline.Invocation) *slurm.Allocation {
-	return &slurm.Allocation{Env: in.Env, Note: in.Note, Process: in.Process}
+	return &slurm.Allocation{Caller: callerOf(in)}
+}
+
+func callerOf(in *cmdline.Invocation) nodes.Caller {
+	return nodes.Caller{Env: in.Env, Note: in.Note, Process: in.Process}
 }

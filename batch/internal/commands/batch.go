@@ -17,9 +17,10 @@ import (
 const batchLong = `Run a program on one node so that it survives the time limit of its batch job. It is
 checkpointed periodically and before the limit, and resumes in the job's next run.
 
-Slurm, Grid Engine, PBS and HTCondor are recognised; see docs/schedulers.md. --signal,
---grace, --requeue and --time-left describe other systems, and overrule the last three.
-Jobs are identified by PBS_JOBID, LSB_JOBID, JOB_ID or OAR_JOB_ID, or by LAM_BATCH_JOB.
+Slurm, Grid Engine, PBS, LSF and HTCondor are recognised; see docs/schedulers.md. --signal,
+--grace, --requeue and --time-left describe other systems, and overrule the last four.
+Jobs are identified by PBS_JOBID, LSB_JOBID, JOB_ID, OAR_JOB_ID or COBALT_JOBID, or by
+LAM_BATCH_JOB.
 
 Outside a batch job, SIGTERM checkpoints the program and ends the command with 75. Run
 the same command again to resume.`
@@ -49,6 +50,7 @@ func newBatch(in *cmdline.Invocation) *cobra.Command {
 	f := cmd.Flags()
 	f.SetInterspersed(false)
 	r.opts.common(f)
+	r.opts.addSchedulerFlags(f)
 	f.StringSliceVar(&r.opts.signals, "signal", []string{"TERM", "USR1", "USR2", "XCPU"}, "signals that the batch system sends before it ends a run")
 	f.StringVar(&r.opts.system.Requeue, "requeue", "", "shell `COMMAND` that requeues the job; docs/schedulers.md has an example")
 	f.StringVar(&r.opts.system.TimeLeft, "time-left", "", "the time limit as [[H:]M:]S, or a shell `COMMAND` that prints the time left")

@@ -1,7 +1,7 @@
 // Package commands is the command line of batch jobs. It reads options and prints.
 //
-// lam sbatch submits a script. Inside the job, lam protect, lam srun and lam batch each have a runner, which
-// chooses the engine, solo or slurm, and hands the program to package carry. [Jobs] and lam clean see jobs
+// lam sbatch, qsub or bsub submits a script. Inside the job, lam protect, lam srun and lam batch each have a runner, which
+// chooses the engine, solo or nodes, and hands the program to package carry. [Jobs] and lam clean see jobs
 // from outside, through package catalog.
 package commands
 
@@ -14,7 +14,7 @@ import (
 
 // Set is the commands for batch jobs.
 type Set struct {
-	Sbatch, Protect, Srun, Batch, Proc, Clean *cobra.Command
+	Sbatch, Qsub, Bsub, Protect, Srun, Batch, Proc, Clean *cobra.Command
 
 	Hidden []*cobra.Command // that only lam itself calls
 }
@@ -22,7 +22,7 @@ type Set struct {
 // NewSet returns the commands of an invocation.
 func NewSet(in *cmdline.Invocation) Set {
 	return Set{
-		Sbatch: newSbatch(in), Protect: newProtect(in), Srun: newSrun(in), Batch: newBatch(in),
+		Sbatch: newSbatch(in), Qsub: newQsub(in), Bsub: newBsub(in), Protect: newProtect(in), Srun: newSrun(in), Batch: newBatch(in),
 		Proc: proctool.Command(), Clean: newClean(in),
 		Hidden: append(newScriptHelpers(), newHeir(in), newFollowStops()),
 	}

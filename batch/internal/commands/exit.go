@@ -1,7 +1,6 @@
 package commands
 
 import (
-	"cmp"
 	"context"
 	"os"
 	"regexp"
@@ -22,7 +21,7 @@ import (
 // exitJob ends a run whose program is stored, where the batch system waits for the job to exit. A script
 // around this process must run neither its next line nor its traps.
 func (r *runner) exitJob(ctx context.Context, code int) error {
-	code = cmp.Or(r.rules.ExitCode, code)
+	code = system.ExitCode(r.system, code)
 	callers := r.rules.Callers()
 	if len(callers) == 0 {
 		return cmdline.Ended(code)

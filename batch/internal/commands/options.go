@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/known"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/cmdline/fileflags"
 	"github.com/lampause/lampause/internal/usertext"
@@ -19,7 +20,7 @@ import (
 	"github.com/lampause/lampause/lamd/hosts"
 )
 
-// options are the flags of sbatch, protect, srun and batch.
+// options are the flags of sbatch, qsub, bsub, protect, srun and batch.
 type options struct {
 	dir, name        string
 	interval, margin time.Duration
@@ -32,6 +33,7 @@ type options struct {
 	network          networkFlags // likewise
 	fabric           fabric       // likewise
 	mpiLibrary       mpiLibrary   // likewise
+	oneNode          bool         // the user accepts that a job's other nodes stay idle
 	passWarning      bool         // as in script.Script
 
 	given  func(flag string) bool // on the command line, or preset
@@ -47,7 +49,7 @@ type options struct {
 
 const afreshHelp = "discard the checkpoint, and start from the beginning"
 
-// common adds the flags that all four commands have.
+// common adds the flags that all these commands have.
 func (o *options) common(f *pflag.FlagSet) {
 	o.given = f.Changed
 	f.StringVar(&o.dir, "lam-dir", "", "`DIR` for checkpoints, on storage that outlives the node (default .lam where the job was submitted)")
@@ -64,6 +66,12 @@ func (o *options) common(f *pflag.FlagSet) {
 	f.BoolVar(&o.afresh, "start-afresh", false, "if others changed the program's files or removed its checkpoints: "+afreshHelp)
 	f.StringVar(&o.stdio, "lam-stdio", "", "socket that the standard streams come from")
 	_ = f.MarkHidden("lam-stdio") //nolint:errcheck // the flag exists
+}
+
+// addSchedulerFlags adds the flags that matter only outside of Slurm.
+func (o *options) addSchedulerFlags(f *pflag.FlagSet) {
+	f.BoolVar(&o.system.ExitZero, "lam-exit-zero", false, "under PBS, a run that has a successor ends with 0 in place of 75, so that afterok jobs keep waiting")
+	f.BoolVar(&o.oneNode, "lam-one-node", false, "outside of Slurm, run everything on the first node of a job that has several")
 }
 
 // presetKey is the variable that presets a flag.
@@ -95,9 +103,6 @@ func applyPresets(s cmdline.Settings, f *pflag.FlagSet) (err error) {
 
 // batchSystem returns the batch system that we are in.
 func (o *options) batchSystem(ctx context.Context, getenv func(string) string) (system.System, error) {
-	if s, ok := system.NewSlurm(getenv); ok {
-		return s, nil
-	}
 	settings := o.system
 	settings.SignalsGiven, settings.GraceGiven = o.given("signal"), o.given("grace")
 	for _, name := range o.signals {
@@ -107,7 +112,7 @@ func (o *options) batchSystem(ctx context.Context, getenv func(string) string) (
 		}
 		settings.Signals = append(settings.Signals, no)
 	}
-	s, err := system.Detect(ctx, settings, getenv)
+	s, err := known.Detect(ctx, settings, getenv)
 	if err != nil {
 		return nil, cmdline.Usage("--time-left: %v", err)
 	}
@@ -120,6 +125,7 @@ func (o *options) scriptFlags() *pflag.FlagSet {
 	f.SetInterspersed(false)
 	f.Usage = func() {}
 	o.common(f)
+	o.addSchedulerFlags(f)
 	o.flags = f
 	_ = f.MarkHidden("lam-name") // the flag exists
 	f.IntVar(&o.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")

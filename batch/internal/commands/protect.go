@@ -15,14 +15,15 @@ import (
 	"github.com/lampause/lampause/batch/internal/catalog"
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/slurm"
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 )
 
-const protectLong = `Protect a batch script as lam sbatch does, when a workflow tool calls sbatch itself. Make
-this the first command after the #SBATCH lines:
+const protectLong = `Protect a batch script as lam sbatch, qsub and bsub do, when a workflow tool submits
+it. Make this the first command after the #SBATCH lines or other directives:
 
   eval "$(lam protect)"
 
@@ -122,6 +123,11 @@ func (r *runner) protect(ctx context.Context, s *script.Script) (err error) {
 	if line := s.Repeated(); line != "" {
 		r.Note("%q comes before lam protect, and so runs twice now and again in every run: move it below", line)
 	}
+	sys, err := r.batchSystem(ctx)
+	if err != nil {
+		return err
+	}
+	s.Run, _ = sys.(system.Run)
 	if r.script, s.PassWarning = s, r.opts.passWarning; s.IsJob() {
 		r.opts.name = catalog.ScriptStep
 	}
@@ -131,18 +137,17 @@ func (r *runner) protect(ctx context.Context, s *script.Script) (err error) {
 	if r.needsCluster(ctx) {
 		return r.protectOnNodes(ctx, s.Argv(), len(s.Settings.Variables) > 0)
 	}
-	if r.opts.spares > 0 && !r.opts.quiet {
+	if _, inSlurm := sys.(*system.Slurm); r.opts.spares > 0 && !r.opts.quiet && inSlurm {
 		r.Note("the job has one node, and so no spares; ask for more with --nodes")
+	} else if r.opts.spares > 0 && !r.opts.quiet {
+		r.Note("the job runs on one node, and so has no spares; request more nodes")
 	}
 	return r.batch(ctx, s.Argv())
 }
 
 // unprotected runs a script on a node that cannot take checkpoints, unless it needs them.
 func (r *runner) unprotected(ctx context.Context, s *script.Script, why error) error {
-	sys, err := r.opts.batchSystem(ctx, r.Env.Get)
-	if err != nil {
-		return err
-	}
+	sys := r.system
 	dir, err := r.directory(sys, ".")
 	if err == nil {
 		err = r.mayRunPlain(ctx, sys, dir, s.Argv(), why)
@@ -169,7 +174,7 @@ func newScriptHelpers() []*cobra.Command {
 			return cmdline.WithExit(int(code), err) // Slurm also ends with the errno
 		},
 	}, {
-		Use: script.StandInCommand + " COMMAND...", Short: "Run in the place of a command of Slurm",
+		Use: script.StandInCommand + " COMMAND...", Short: "Run in the place of a command of the batch system",
 		Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == "--help" {

@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -26,15 +27,20 @@ func (b Jobs) Resume(cmd *cobra.Command, args []string, inCluster func(word stri
 		return cmdline.Usage("missing JOB: lam resume JOB [OPTIONS]")
 	}
 	word := c.Script[0]
-	if c, err = script.Parse(slices.Concat(args[:len(args)-len(c.Script)], c.Script[1:]), own, siteFlag); err == nil {
+	rest := slices.Concat(args[:len(args)-len(c.Script)], c.Script[1:])
+	n, err := b.find(ctx, word, lamDirOf(rest))
+	if n != nil && len(n.jobs) > 0 && n.jobs[0].Scheduler() != nil {
+		c, err = script.ParseFor(n.jobs[0].Scheduler(), rest, own)
+	} else if err == nil {
+		c, err = script.Parse(rest, own, siteFlag)
+	} else {
+		return err
+	}
+	if err == nil {
 		err = own.Parse(c.Own)
 	}
 	if err != nil {
 		return cmdline.FlagError(cmd, err)
-	}
-	n, err := b.find(ctx, word, o.dir)
-	if err != nil {
-		return err
 	}
 	if n == nil {
 		return inCluster(word)
@@ -43,6 +49,18 @@ func (b Jobs) Resume(cmd *cobra.Command, args []string, inCluster func(word stri
 		return cmdline.Usage("job %s is an array: name one task, such as %s (`lam job %[1]s` lists them)", word, pickExample(n.jobs).ID)
 	}
 	return b.resubmit(cmd, n.survey, n.jobs[0], &o, c)
+}
+
+// lamDirOf returns the --lam-dir of a command line whose other options are not known yet.
+func lamDirOf(args []string) (dir string) {
+	for i, word := range args {
+		if value, ok := strings.CutPrefix(word, "--lam-dir="); ok {
+			dir = value
+		} else if word == "--lam-dir" && i+1 < len(args) {
+			dir = args[i+1]
+		}
+	}
+	return dir
 }
 
 // pickExample returns a task that can be resumed, if there is one.
@@ -55,7 +73,7 @@ func pickExample(tasks []*catalog.Job) *catalog.Job {
 
 // resubmit submits a batch job again, with the options of c. given has lam's part of them.
 func (b Jobs) resubmit(cmd *cobra.Command, s *catalog.Survey, j *catalog.Job, given *options, c script.Command) error {
-	sub := &script.Submission{Command: c, Stdout: b.in.Stdout, Stderr: b.in.Stderr, Warn: func(text string) { b.in.Note("%s", text) }}
+	sub := &script.Submission{Command: c, Scheduler: j.Scheduler(), Stdout: b.in.Stdout, Stderr: b.in.Stderr, Warn: func(text string) { b.in.Note("%s", text) }}
 	r, err := j.Request(sub.Warn)
 	if err != nil {
 		return cmdline.Usage("cannot resume %s: %v", j.ID, err)
@@ -75,15 +93,13 @@ func (b Jobs) resubmit(cmd *cobra.Command, s *catalog.Survey, j *catalog.Job, gi
 			return err
 		}
 	}
-	if o.spares > 0 {
-		sub.Options = append([]string{"--no-kill"}, sub.Options...)
-	}
+	o.requestSpares(sub)
 	if r.Flags = o.args(); r.Plain {
 		r.Variables = asPresets(&o)
 	}
-	sub.Accepted = func(id, _ string) {
+	sub.Accepted = func(a script.Accepted) {
 		if c := j.Checkpoint; c != nil && !o.quiet && progress.On(b.in.Stderr, "any") != nil {
-			b.in.Note("job %s will continue job %s from checkpoint %d, taken %s ago; `lam job %[1]s` shows it", id, j.ID, c.Epoch, spanText(c.Age))
+			b.in.Note("job %s will continue job %s from checkpoint %d, taken %s ago; `lam job %[1]s` shows it", a.Number, j.ID, c.Epoch, spanText(c.Age))
 		}
 	}
 	return passExit(s.Resume(cmd.Context(), j, r, sub))

@@ -15,8 +15,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/catalog"
 	"github.com/lampause/lampause/batch/internal/ledger"
+	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/batch/internal/rerun"
-	"github.com/lampause/lampause/batch/internal/slurm"
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
@@ -34,17 +34,34 @@ type runner struct {
 	*cmdline.Invocation
 	opts options
 
-	cluster *slurm.OnNodes // of a program on several nodes; nil: it runs here
-	script  carry.Script   // nil unless the program is the whole batch script
-	launch  carry.Launch   // of srun
+	cluster *nodes.Engine // of a program on several nodes; nil: it runs here
+	script  carry.Script  // nil unless the program is the whole batch script
+	launch  carry.Launch  // of srun
 
-	rules    system.Rules // of the batch system, once carry has run
-	carried  bool         // carry.Run was called
-	killedBy unix.Signal  // that has ended the script
+	system   system.System // see batchSystem
+	rules    system.Rules  // of that
+	carried  bool          // carry.Run was called
+	killedBy unix.Signal   // that has ended the script
 }
 
 // isJob reports whether the program is the job's own script.
 func (r *runner) isJob() bool { return r.script != nil && r.script.IsJob() }
+
+// batchSystem returns the batch system that we are in. It looks once.
+func (r *runner) batchSystem(ctx context.Context) (_ system.System, err error) {
+	if r.system != nil {
+		return r.system, nil
+	}
+	r.opts.system.Say = func(text string) { r.Note("%s", text) }
+	if r.system, err = r.opts.batchSystem(ctx, r.Env.Get); err != nil {
+		return nil, err
+	}
+	r.rules = system.RulesOf(r.system)
+	for _, fd := range r.rules.Strays {
+		unix.CloseOnExec(fd)
+	}
+	return r.system, nil
+}
 
 // batch runs the program of one call in a batch script.
 func (r *runner) batch(ctx context.Context, argv []string) error {
@@ -57,6 +74,9 @@ func (r *runner) batch(ctx context.Context, argv []string) error {
 	signal.Notify(unheard, unix.SIGPIPE)
 	defer signal.Stop(unheard)
 	if r.opts.stdio == "" {
+		if _, err := r.batchSystem(ctx); err != nil {
+			return err
+		}
 		link := &rerun.Link{Stdio: streams.Stdio{os.Stdin, os.Stdout, os.Stderr}}
 		if r.script != nil {
 			link.Outputs = system.ScriptOutputs(r.Env.Get)
@@ -97,14 +117,14 @@ func (r *runner) batch(ctx context.Context, argv []string) error {
 
 // carry runs the program with the streams of link.
 func (r *runner) carry(ctx context.Context, argv []string, signals chan os.Signal, link *rerun.Link) (result rerun.Result, err error) {
-	sys, err := r.opts.batchSystem(ctx, r.Env.Get)
+	sys, err := r.batchSystem(ctx)
 	if r.opts.afresh && r.opts.onConflict != job.ConflictRefuse {
 		err = cmdline.Usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
 	}
 	if err != nil {
 		return rerun.Result{Code: apierror.ExitCode(err)}, err
 	}
-	if r.rules = system.RulesOf(sys); r.rules.HasSandbox() && !r.opts.given("lam-interval") {
+	if r.rules.HasSandbox() && !r.opts.given("lam-interval") {
 		r.opts.interval = system.SandboxInterval
 	}
 	wd, err := os.Getwd()
@@ -126,6 +146,10 @@ func (r *runner) carry(ctx context.Context, argv []string, signals chan os.Signa
 		}
 		return result, err
 	}
+	fit, err := r.fitOneNode(ctx, sys, dir, argv)
+	if err != nil {
+		return rerun.Result{Code: apierror.ExitCode(err), Stop: !r.isJob()}, err
+	}
 	var engine carry.Engine
 	if engine, err = solo.NewEngine(r.Env.Get("LAM_BACKING")); err != nil {
 		return rerun.Result{Code: job.ExitConfig}, err
@@ -138,15 +162,20 @@ func (r *runner) carry(ctx context.Context, argv []string, signals chan os.Signa
 	r.carried = true
 	status, err := carry.Run(ctx, r.tracker(dir).Attach(ctx, carry.Config{
 		System: sys, Engine: engine, Cluster: r.cluster != nil, Dir: dir, Name: r.opts.name, Script: r.script,
-		Program: job.Program{Ranks: 1, Argv: argv, Env: os.Environ(), Dir: wd}, Launch: r.launch,
+		Program: job.Program{Ranks: 1, Argv: argv, Env: fit.environ(), Dir: wd}, Launch: r.launch, View: fit.view,
 		Stdio: link.Stdio, Outputs: link.Outputs, Interval: r.opts.interval, Named: r.opts.given("lam-interval"), Margin: r.opts.margin, Signals: signals, Quiet: r.opts.quiet,
 		Policy: job.FilePolicy(r.opts.files), Scope: r.opts.scope, Limits: r.opts.limits, OnConflict: r.opts.onConflict, Afresh: r.opts.afresh, Preflight: r.opts.preflight, Caller: link.Caller, Inherited: link.Inherited,
 		Shell: rerun.FindShell(cmp.Or(link.Caller, os.Getpid())), HoldTerm: solo.HoldTerm, OldPrograms: helper.Dirs(r.Env.Get),
 		Say: func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it
 	}))
+	return r.conclude(ctx, status, err)
+}
+
+// conclude turns the results of carry.Run into those of the call.
+func (r *runner) conclude(ctx context.Context, status unix.WaitStatus, err error) (rerun.Result, error) {
 	switch stop := errors.As(err, &rerun.StopError{}); {
 	case errors.Is(err, system.ErrSaved):
-		j, jerr := sys.Job(ctx)
+		j, jerr := r.system.Job(ctx)
 		return rerun.Result{Saved: true, InJob: jerr != nil || j.ID != ""}, nil //nolint:nilerr // only a batch system fails to answer
 	case errors.As(err, &ledger.Refusal{}):
 		return rerun.Result{Code: job.ExitConflict, Stop: stop}, err

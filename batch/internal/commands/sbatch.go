@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/catalog"
@@ -51,7 +52,7 @@ func newSbatch(in *cmdline.Invocation) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := script.Parse(args, own, func(name, next string) bool { return script.SiteFlag(cmd.Context(), name, next) })
 			if err == nil && script.Wrapped() {
-				return passExit(script.PassOn(cmd.Context(), c))
+				return passExit(script.PassOn(cmd.Context(), "sbatch", c))
 			}
 			if slices.Contains(c.Options, "-h") || slices.Contains(c.Options, "--help") {
 				return cmd.Help()
@@ -59,32 +60,42 @@ func newSbatch(in *cmdline.Invocation) *cobra.Command {
 			if err != nil {
 				return cmdline.Usage("%v", err)
 			}
-			if err := o.parseScriptFlags(cmd, in.Settings, own, c.Own); err != nil {
-				return err
-			}
-			if err := o.fabric.checkSettings(cmd.Context()); err != nil {
-				return err
-			}
-			if o.spares > 0 { // otherwise Slurm ends the job with its first node
-				c.Options = append([]string{"--no-kill"}, c.Options...)
-			}
-			s := script.Submission{Command: c, Stdin: in.Stdin, Stdout: in.Stdout, Stderr: in.Stderr, Dir: o.dir}
-			s.Warn = func(text string) { in.Note("%s", text) }
-			if s.Lam, err = os.Executable(); err != nil {
-				return err
-			}
-			if s.Settings, err = o.submittedSettings(in.Env.Get); err != nil {
-				return err
-			}
-			s.Accepted = accepted(cmd.Context(), in, &o, &s)
-			if c.CountsTasks() {
-				s.Settings.Variables = append(s.Settings.Variables, slurm.CountedVariable+"=1")
-			}
-			return passExit(s.Run(cmd.Context()))
+			return o.submit(cmd, in, own, &script.Submission{Command: c})
 		},
 	}
 	cmd.Flags().AddFlagSet(own) // for the help text
 	return cmd
+}
+
+// submit checks lam's part of a command line, whose flags are own, and submits the job.
+func (o *options) submit(cmd *cobra.Command, in *cmdline.Invocation, own *pflag.FlagSet, s *script.Submission) (err error) {
+	if err := o.parseScriptFlags(cmd, in.Settings, own, s.Own); err != nil {
+		return err
+	}
+	if err := o.fabric.checkSettings(cmd.Context()); err != nil {
+		return err
+	}
+	o.requestSpares(s)
+	s.Client, s.Stdin, s.Stdout, s.Stderr, s.Dir = system.NewClient(in.Env.Get), in.Stdin, in.Stdout, in.Stderr, o.dir
+	s.Warn = func(text string) { in.Note("%s", text) }
+	if s.Lam, err = os.Executable(); err != nil {
+		return err
+	}
+	if s.Settings, err = o.submittedSettings(in.Env.Get); err != nil {
+		return err
+	}
+	s.Accepted = accepted(cmd.Context(), in, o, s)
+	if s.Scheduler == nil && s.CountsTasks() {
+		s.Settings.Variables = append(s.Settings.Variables, slurm.CountedVariable+"=1")
+	}
+	return passExit(s.Run(cmd.Context()))
+}
+
+// requestSpares keeps the batch system from ending a job with spares when one of its nodes dies.
+func (o *options) requestSpares(s *script.Submission) {
+	if s.Spares = o.spares > 0; s.Spares && s.Scheduler == nil {
+		s.Options = append([]string{"--no-kill"}, s.Options...)
+	}
 }
 
 // submittedSettings returns the options in a form that holds in any directory and environment.
@@ -116,11 +127,11 @@ func passExit(err error) error {
 }
 
 // accepted returns what records the job of a submission, and tells a user at a terminal what will happen.
-func accepted(ctx context.Context, in *cmdline.Invocation, o *options, s *script.Submission) func(id, cluster string) {
+func accepted(ctx context.Context, in *cmdline.Invocation, o *options, s *script.Submission) func(script.Accepted) {
 	began := time.Now()
-	return func(id, cluster string) {
+	return func(a script.Accepted) {
 		dir := cmp.Or(o.dir, s.DefaultDir())
-		name, identity, err := system.NewClient(in.Env.Get).Accepted(ctx, id, cluster)
+		id, name, identity, err := usertext.ShellWord(a.Number), a.Name, a.Identity, a.Err
 		if err == nil {
 			stored := cmp.Or(system.FileName(withSettings(func(string) string { return "" }, s.Settings.Variables)(system.JobVariable)), name)
 			if l, err := ledger.Read(filepath.Join(dir, stored)); err == nil && stored != name && len(l.Steps) > 0 {

@@ -108,7 +108,7 @@ func (s srunCall) byStandIn(ctx context.Context) error {
 		return cmdline.Usage("%v", err)
 	}
 	if tasks.Cluster != nil {
-		if err := s.configure(tasks.Cluster); err != nil {
+		if err := s.configure(tasks.Cluster.Engine); err != nil {
 			return err
 		}
 	}
@@ -118,7 +118,7 @@ func (s srunCall) byStandIn(ctx context.Context) error {
 	case s.opts.stdio == "":
 		return s.again(ctx, tasks.Step(ctx, s.opts.quiet))
 	case tasks.Cluster != nil:
-		return s.batchOn(ctx, tasks.Cluster, s.command.Program)
+		return s.batchOn(ctx, tasks.Cluster.Engine, s.command.Program)
 	}
 	return s.batch(ctx, s.command.Program)
 }
@@ -129,11 +129,11 @@ func (s srunCall) byMpirun(ctx context.Context) error {
 	if err != nil {
 		return cmdline.Usage("%v", err)
 	}
-	if err := s.configure(cluster); err != nil {
+	if err := s.configure(cluster.Engine); err != nil {
 		return err
 	}
 	if s.opts.stdio != "" {
-		return s.batchOn(ctx, cluster, s.command.Program)
+		return s.batchOn(ctx, cluster.Engine, s.command.Program)
 	}
 	srun, err := cluster.Step(ctx, s.command, s.opts.quiet)
 	if err != nil {

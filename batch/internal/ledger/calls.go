@@ -21,7 +21,7 @@ type Calls struct {
 	Writers map[string]map[string]Writer `json:"writers,omitempty"` // by the path of an output, and by step
 	Stopped string                       `json:"stopped,omitempty"` // the last run whose script a call has ended
 
-	Submitter string `json:"submitter,omitempty"` // the last run that has submitted a successor job
+	Submitter string `json:"submitter,omitempty"` // the last run that has submitted a successor job, or called brequeue
 
 	Jobs map[string]system.Identity `json:"jobs,omitempty"` // by plain name; see AddJob
 }

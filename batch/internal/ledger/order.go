@@ -38,7 +38,7 @@ func BegunByOldRelease(ctx context.Context, s system.System, dir string) (bool, 
 
 // SubmitOnce records successors in the ledgers below dir, and calls submitted for each.
 func SubmitOnce(dir string, s system.System, submitted func(id string)) system.Once {
-	return func(ctx context.Context, j system.Job, submit func(string) (string, error)) error {
+	return func(ctx context.Context, j system.Job, submit func(string) (system.Identity, error)) error {
 		j, err := Resolve(ctx, dir, j, s, func(string) {})
 		if err != nil {
 			return err
@@ -49,10 +49,13 @@ func SubmitOnce(dir string, s system.System, submitted func(id string)) system.O
 			}
 			id, err := submit(j.ID)
 			if err == nil {
-				c.Submitter, c.Heir = j.Run, system.JobID(id) // a sweep spares the ledger while that job waits
-				delete(c.Jobs, c.Heir)                        // numbers repeat
-				c.AddJob(c.Heir, system.PBSIdentity(id))
-				submitted(id)
+				c.Submitter = j.Run
+			}
+			if err == nil && id.Number != "" {
+				c.Heir = system.JobID(id.Number) // a sweep spares the ledger while that job waits
+				delete(c.Jobs, c.Heir)           // numbers repeat
+				c.AddJob(c.Heir, id)
+				submitted(id.Number)
 			}
 			return err
 		})

@@ -77,7 +77,7 @@ func (c *Contents) CheckEnded(ctx context.Context, q system.Querier) (last syste
 	for i, listed := 0, false; i < len(owners); i++ {
 		id := owners[i]
 		status, err := q.Query(ctx, id)
-		if err == nil && !status.Ended {
+		if requeued := status.MayReturn && c.Calls.Submitter != "" && c.Calls.Submitter == c.Calls.Run; err == nil && (!status.Ended || requeued) {
 			return status, AliveError{id.Number, status.Running, id}
 		}
 		if last = status; i == len(owners)-1 && err == nil && !listed && c.hasUnfinished() {

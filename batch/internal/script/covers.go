@@ -1,6 +1,7 @@
 package script
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -14,21 +15,56 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/step"
+	"github.com/lampause/lampause/batch/internal/system"
 )
 
-// standIns returns the mounts that put StandIn in the place of Slurm's commands and ssh. The mounted file is
-// only a #! line, so no process has it open or mapped at a checkpoint.
-func (s *Script) standIns(resumes bool) (covers []carry.Mount, err error) {
-	standIn := filepath.Join(s.dir, standInName)
+// storeStandIn writes a file that runs StandIn. It is only a #! line, so no process has it open or mapped at a checkpoint.
+func (s *Script) storeStandIn(name string) (path string, _ error) {
+	path = filepath.Join(s.dir, name)
 	line, err := firstLineFor(s.Lam, StandInCommand)
 	if err == nil {
-		err = store(standIn, line+"\n"+s.dir) // a caller may have emptied its environment
+		err = store(path, line+"\n"+s.dir) // a caller may have emptied its environment
 	}
 	if err != nil {
+		return "", err
+	}
+	if err := unix.Access(path, unix.X_OK); err != nil {
+		return "", fmt.Errorf("programs cannot run from %s: %w; choose another file system with --lam-dir", s.dir, err)
+	}
+	return path, nil
+}
+
+// coverScheduler returns the mounts that put StandIn in the place of the scheduler's commands and ssh, and serves
+// its clients.
+func (s *Script) coverScheduler(ctx context.Context, resumes bool) (covers []carry.Mount, err error) {
+	scheduler, marker := s.Run.Scheduler(), filepath.Join(s.dir, systemName)
+	if _, err := os.Stat(marker); resumes && err != nil { // releases up to 2683f688 covered none, so a process may run one
+		return nil, nil //nolint:nilerr // the script resumes as it began
+	}
+	traits := scheduler.Traits()
+	standIn, err := s.storeStandIn(standInName)
+	if err == nil {
+		_, err = s.storeStandIn(launcherShellName)
+	}
+	if err = errors.Join(err, store(marker, string(traits.Kind)), s.serveClients(context.WithoutCancel(ctx))); err != nil {
 		return nil, err
 	}
-	if err := unix.Access(standIn, unix.X_OK); err != nil {
-		return nil, fmt.Errorf("programs cannot run from %s: %w; choose another file system with --lam-dir", s.dir, err)
+	for _, name := range slices.Concat(traits.Clients, traits.Starters) {
+		for _, path := range installed(name, scheduler.SearchPath(system.NewClient(s.Getenv))) {
+			covers = append(covers, carry.Mount{Source: standIn, Target: path})
+		}
+	}
+	for _, path := range slices.DeleteFunc(installed("ssh", s.Getenv("PATH")), IsText) {
+		covers, err = append(covers, carry.Mount{Source: standIn, Target: path}), errors.Join(err, s.keepOriginal(path))
+	}
+	return covers, err
+}
+
+// coverSlurm returns the mounts that put StandIn in the place of Slurm's commands and ssh.
+func (s *Script) coverSlurm(resumes bool) (covers []carry.Mount, err error) {
+	standIn, err := s.storeStandIn(standInName)
+	if err != nil {
+		return nil, err
 	}
 	names := append(step.Names(), "sbatch", "salloc", "scontrol")
 	for _, name := range []string{"scancel", "squeue", "ssh"} {
@@ -38,10 +74,10 @@ func (s *Script) standIns(resumes bool) (covers []carry.Mount, err error) {
 		}
 	}
 	for _, name := range names {
-		for _, path := range s.installed(name) {
+		for _, path := range installed(name, s.Getenv("PATH")) {
 			switch {
 			case slices.Contains(step.Names(), name):
-			case isText(path): // a site's wrapper, which calls the binary
+			case IsText(path): // a site's wrapper, which calls the binary
 				continue
 			default:
 				err = errors.Join(err, s.keepOriginal(path))
@@ -52,10 +88,10 @@ func (s *Script) standIns(resumes bool) (covers []carry.Mount, err error) {
 	return covers, err
 }
 
-// installed returns the files of a command in PATH and in the usual places. It leaves out links to a program
+// installed returns the files of a command in a search path and in the usual places. It leaves out links to a program
 // of another name, which may serve other commands as well.
-func (s *Script) installed(name string) (paths []string) {
-	for _, dir := range append(filepath.SplitList(s.Getenv("PATH")), "/usr/local/bin", "/usr/bin", "/bin") {
+func installed(name, search string) (paths []string) {
+	for _, dir := range append(filepath.SplitList(search), "/usr/local/bin", "/usr/bin", "/bin") {
 		path, err := filepath.EvalSymlinks(filepath.Join(dir, name))
 		if err != nil || !filepath.IsAbs(path) || !strings.HasPrefix(filepath.Base(path), name) || slices.Contains(paths, path) {
 			continue

@@ -3,8 +3,10 @@ package script
 import (
 	"fmt"
 	"net/url"
+	"strconv"
 	"strings"
 
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/usertext"
 )
 
@@ -25,32 +27,49 @@ type Settings struct {
 	// For Request.Edited. Releases up to 2683f688 sealed neither.
 	Source string // the file that Slurm has read, if there is no Path
 	Digest string // of the script as the user has submitted it
+
+	// Under a system.Scheduler. Options are then those of its submit command.
+	System    system.Kind
+	Arguments []string // of the script, which SubmitCall.Line does not pass on
+	Shell     string   // as in system.SubmitCall
+	Index     string   // as system.Submission.Task
 }
 
 func (s *Settings) values() url.Values {
-	return url.Values{
+	v := url.Values{
 		"flag": s.Flags, "variable": s.Variables, "signal": {s.Signal}, "path": {s.Path}, "submitted": {s.Submitted},
 		"resumes": {s.Resumes}, "dir": {s.Dir}, "option": s.Options, "env": s.Env, "source": {s.Source}, "digest": {s.Digest},
 	}
+	if s.System != "" {
+		v["system"], v["argument"], v["shell"], v["index"] = []string{string(s.System)}, s.Arguments, []string{s.Shell}, []string{s.Index}
+	}
+	return v
 }
 
 func settingsOf(v url.Values) Settings {
 	return Settings{
 		Flags: v["flag"], Variables: v["variable"], Signal: v.Get("signal"), Path: v.Get("path"), Submitted: v.Get("submitted"),
 		Resumes: v.Get("resumes"), Dir: v.Get("dir"), Options: v["option"], Env: v["env"], Source: v.Get("source"), Digest: v.Get("digest"),
+		System: system.Kind(v.Get("system")), Arguments: v["argument"], Shell: v.Get("shell"), Index: v.Get("index"),
 	}
 }
 
 // trailer begins the last line of a submitted script.
 const trailer = "\n# lam sbatch: "
 
-// seal replaces the first line of a script, and appends that line and the settings as a comment. All other
-// lines keep their numbers, which sbatch's messages refer to.
-func seal(text, firstLine string, s Settings) string {
-	first, _, _ := strings.Cut(text, "\n")
+// seal replaces the first line of a script by head, and appends that line and the settings as a comment. Under Slurm
+// all other lines keep their numbers, which sbatch's messages refer to. A first line that may be a directive stays.
+func seal(text, head string, s Settings) string {
 	v := s.values()
+	if !strings.HasPrefix(text, "#!") && !strings.HasPrefix(text, ":") {
+		text, v["inserted"] = "\n"+text, []string{"1"}
+	}
+	if more := strings.Count(head, "\n"); more > 0 {
+		v.Set("more", strconv.Itoa(more))
+	}
+	first, _, _ := strings.Cut(text, "\n")
 	v.Set("first", first)
-	return firstLine + text[len(first):] + trailer + v.Encode() + "\n"
+	return head + text[len(first):] + trailer + v.Encode() + "\n"
 }
 
 // unseal reverses seal, and returns any other script as it is. A site's submit filter may have added lines.
@@ -64,7 +83,13 @@ func unseal(text string) (_ string, _ Settings, sealed bool) {
 	if err != nil || !v.Has("first") {
 		return text, Settings{}, false
 	}
-	return v.Get("first") + text[strings.IndexByte(text, '\n'):at] + added, settingsOf(v), true
+	more, _ := strconv.Atoi(v.Get("more")) // 0 if the head is one line
+	lines := strings.Split(text[:at], "\n")
+	lines = append([]string{v.Get("first")}, lines[min(1+max(more, 0), len(lines)):]...)
+	if v.Has("inserted") {
+		lines = lines[1:]
+	}
+	return strings.Join(lines, "\n") + added, settingsOf(v), true
 }
 
 // maxFirstLine is how much of a #! line the kernel reads. Source: execve(2).

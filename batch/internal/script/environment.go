@@ -105,7 +105,7 @@ func Disinherit() error {
 	plain, err := plainEnv(v[dirVariable])
 	if err != nil { // that job is over
 		plain = variables{"PATH": v["PATH"]}
-	} else if !slices.ContainsFunc([]string{"SLURM_JOB_ID", "PBS_JOBID", "JOB_ID"}, func(id string) bool { return plain[id] != "" && plain[id] != v[id] }) {
+	} else if !slices.ContainsFunc([]string{"SLURM_JOB_ID", "PBS_JOBID", "JOB_ID", "LSB_JOBID"}, func(id string) bool { return plain[id] != "" && plain[id] != v[id] }) {
 		return nil
 	}
 	v.revert(plain)
@@ -140,6 +140,12 @@ func Start(dir string, argv []string) error {
 			return err
 		}
 	}
+	for name, value := range v {
+		if filepath.Dir(value) == dir { // a file of system.View
+			v[name] = mask.Reach(value)
+		}
+	}
+	v.useLauncherShell(mask.Reach(dir))
 	v[changeVariable] = v.changesFrom(plain)
 	v[insideVariable], v[dirVariable] = "1", dir
 	if job := otherJob(os.Getenv); job != "" {

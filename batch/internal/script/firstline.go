@@ -39,14 +39,24 @@ func Restart(lam string, flags []string) (string, error) {
 	if len(argv) > 0 && strings.HasPrefix(argv[0], "-") { // a login shell, as Grid Engine starts them
 		argv[0] = argv[0][1:]
 	}
-	if s, err := Open(argv); err != nil || slices.Contains(s.interpreter, "-c") {
+	script := "" // as the shell has to say it
+	if s, err := Open(argv); err != nil && runsScriptItself(shell, argv, st) {
+		argv, script = argv[:1], ` "$0" "$@"`
+	} else if err != nil || slices.Contains(s.interpreter, "-c") {
 		return "", errors.New(`not called from a script file: write eval "$(lam protect)" as the first command of a batch script`)
 	}
 	words := slices.Concat([]string{"exec", lam, ProtectCommand}, flags, []string{"--"}, argv)
 	for i, word := range words {
 		words[i] = usertext.ShellWord(word)
 	}
-	return strings.Join(words, " "), nil
+	return strings.Join(words, " ") + script, nil
+}
+
+// runsScriptItself reports whether a shell may be the copy that another has made of itself for a script without a #!
+// line. Its command line is then that of the other, and names no script.
+func runsScriptItself(pid int, argv []string, st *procfs.Stat) bool {
+	isOperand := func(word string) bool { return !strings.HasPrefix(word, "-") }
+	return len(argv) > 0 && st.TTY == 0 && !slices.ContainsFunc(argv[1:], isOperand) && pid != st.Session
 }
 
 // harmless matches lines that only set up the shell.

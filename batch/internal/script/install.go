@@ -1,6 +1,7 @@
 package script
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -15,15 +16,17 @@ import (
 
 // Names in the directory of Install.
 const (
-	spoolName       = "slurm_script" // the script, under Slurm's name for it
-	environmentName = "environment"  // that the batch system gave it
-	pathsName       = "paths"        // Settings.Submitted and Settings.Path
-	standInName     = "stand-in"
-	requeuedName    = "requeued" // exists if the script has requeued its own job
+	spoolName         = "slurm_script" // the script, under Slurm's name for it
+	environmentName   = "environment"  // that the batch system gave it
+	pathsName         = "paths"        // Settings.Submitted and Settings.Path
+	standInName       = "stand-in"
+	systemName        = "system"       // the system.Kind of a scheduler whose commands are covered
+	launcherShellName = "remote-shell" // a stand-in; see useLauncherShell
+	requeuedName      = "requeued"     // exists if the script has requeued its own job
 )
 
 // Install implements carry.Script.
-func (s *Script) Install(dir string, resumes bool) (argv []string, covers []carry.Mount, err error) {
+func (s *Script) Install(ctx context.Context, dir string, resumes bool) (argv []string, covers []carry.Mount, err error) {
 	s.dir = dir
 	path, stored := s.path, filepath.Join(dir, spoolName)
 	if s.IsJob() {
@@ -37,7 +40,9 @@ func (s *Script) Install(dir string, resumes bool) (argv []string, covers []carr
 		return nil, nil, fmt.Errorf("the checkpoint is of a script with other commands: submit those of %s to resume, or start a job without LAM_BATCH_JOB", stored)
 	}
 	if err == nil && s.Getenv("SLURM_JOB_ID") != "" {
-		covers, err = s.standIns(resumes)
+		covers, err = s.coverSlurm(resumes)
+	} else if err == nil && s.Run != nil {
+		covers, err = s.coverScheduler(ctx, resumes)
 	}
 	return append([]string{s.Lam, StartCommand, dir}, s.command(path)...), covers, err
 }

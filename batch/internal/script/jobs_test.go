@@ -21,6 +21,35 @@ func TestGetBack(t *testing.T) {
 	run(t, slurmtest.StartSite(t, 3, "KillWait=60"), stories...)
 }
 
+// TestSlurm26 has jobs resume, and take orders, under the Slurm of Debian's unstable.
+func TestSlurm26(t *testing.T) {
+	tier.Site(t)
+	stories := slurmtest.Sample(t, 2, story("array", orderedArray), story("srun", resumedSrun), story("no-requeue", requeueForbidden),
+		story("limit", resumedAtLimit), story("wrap", wrapsOneWord), onTwoNodes(story("nodes-protect", resumedProtect)), onTwoNodes(story("nodes", ordered)))
+	run(t, slurmtest.Slurm26.StartSite(t, 3, "KillWait=60"), append(stories, story("share", resumedInShare))...)
+}
+
+// resumedInShare: a resumed job takes its whole node only if the first has.
+func resumedInShare(s site) {
+	s.write("job", "#!/bin/bash\neval \"$(lam protect)\"\n"+waiting)
+	for _, option := range []string{"--ntasks=1", "--exclusive"} {
+		id := s.SubmitBy([]string{"sbatch", "--output=out" + option, option, slurmtest.On(s.Nodes)}, "", "job")
+		s.AwaitText("out"+option, "before", limit)
+		want := s.Job(id)["Exclusive"]
+		s.abandon(id, "out"+option, "before")
+		next := s.resume(id, "--hold")
+		if got := s.Job(next)["Exclusive"]; got != want || (got == "NO") == (option == "--exclusive") {
+			s.t.Errorf("%s: Exclusive=%s, want %s", option, got, want)
+		}
+		s.Cancel(next)
+		s.says("lam clean --remove "+id, "removed")
+	}
+}
+
+func wrapsOneWord(s site) {
+	s.ends(s.SubmitBy([]string{"lam", "sbatch", "--output=out", slurmtest.On(s.Nodes), "--wrap", "true"}, ""), "COMPLETED")
+}
+
 // TestOrders gives orders to jobs from outside of their nodes.
 func TestOrders(t *testing.T) {
 	tier.Site(t)

@@ -52,13 +52,13 @@ func TestLargeJobScript(t *testing.T) {
 		s, err := Open([]string{spool})
 		formattest.Must(t, err)
 		s.Getenv = func(key string) string { return map[string]string{"JOB_SCRIPT": spool}[key] }
-		_, _, first := s.Install(dir, false)
-		_, _, next := s.Install(dir, true)
+		_, _, first := s.Install(t.Context(), dir, false)
+		_, _, next := s.Install(t.Context(), dir, true)
 		if stored, err := os.ReadFile(filepath.Join(dir, spoolName)); string(stored) != text || errors.Join(err, first, next) != nil {
 			t.Errorf("%s: %d of %d bytes are stored: %v", name, len(stored), len(text), errors.Join(err, first, next))
 		}
 		s.text = strings.Replace(s.text, "echo a", "echo b", 1)
-		if _, _, err := s.Install(dir, true); err == nil {
+		if _, _, err := s.Install(t.Context(), dir, true); err == nil {
 			t.Errorf("%s: another script resumes", name)
 		}
 	}

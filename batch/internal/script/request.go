@@ -20,7 +20,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Request is what it takes to submit a job of Slurm again.
+// Request is what it takes to submit a job again.
 type Request struct {
 	Settings
 	Text  string // not sealed
@@ -42,6 +42,8 @@ func (r *Request) UnmarshalText(text []byte) error {
 	return err
 }
 
+var errTooLargeToKeep = errors.New("the batch script is too large to be kept")
+
 // RequestOf returns the request of the job whose batch script is process pid, or an ancestor of it. showJob
 // returns the output of "scontrol show job", which has the options of a job that lam has not submitted.
 func RequestOf(pid int, showJob func() (string, error)) (*Request, error) {
@@ -55,7 +57,7 @@ func RequestOf(pid int, showJob func() (string, error)) (*Request, error) {
 			return nil, err
 		}
 		if !s.whole {
-			return nil, errors.New("the batch script is too large to be kept")
+			return nil, errTooLargeToKeep
 		}
 		env, err := procfs.Environ(pid)
 		if err != nil {
@@ -120,8 +122,11 @@ func (r *Request) adopt(record string) {
 	for _, o := range values.list() {
 		r.Options = append(r.Options, "--"+o)
 	}
-	if field(`OverSubscribe=(\S+)`) == "NO" {
+	switch sharing := field(`OverSubscribe=\S+ Exclusive=(\S+)`); { // since Slurm 26.05, OverSubscribe=NO says nothing of it
+	case sharing == "NODE", sharing == "" && field(`OverSubscribe=(\S+)`) == "NO":
 		r.Options = append(r.Options, "--exclusive")
+	case sharing != "" && sharing != "NO":
+		r.Options = append(r.Options, "--exclusive="+strings.ToLower(sharing))
 	}
 	if env["SLURM_OVERCOMMIT"] != "" {
 		r.Options = append(r.Options, "--overcommit")
@@ -148,10 +153,13 @@ func (r *Request) drop(names ...string) {
 }
 
 // Task returns the job's index in its array; "" for none.
-func (r *Request) Task() string { return parseEnv(r.Env)["SLURM_ARRAY_TASK_ID"] }
+func (r *Request) Task() string { return cmp.Or(r.Index, parseEnv(r.Env)["SLURM_ARRAY_TASK_ID"]) }
 
 // Name returns the job's name. With --export=NONE no variable has it.
 func (r *Request) Name() string {
+	if r.System != "" { // the job records its name when it runs
+		return filepath.Base(cmp.Or(r.Path, "script"))
+	}
 	env := parseEnv(r.Env)
 	return cmp.Or(env["SLURM_JOB_NAME"], r.value("--job-name", "-J"), env["SBATCH_JOB_NAME"], filepath.Base(cmp.Or(r.Submitted, r.Path, "sbatch")))
 }

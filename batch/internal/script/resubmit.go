@@ -22,21 +22,27 @@ import (
 //
 // Expected errors: as Run; one for options that would make another job of it.
 func (s *Submission) Again(ctx context.Context, r Request, ledger string) error {
-	if s.Wrap != nil || len(s.Script) > 0 || has(s.Options, "array") {
+	if s.Wrap != nil || len(s.Script) > 0 || s.Scheduler == nil && has(s.Options, "array") {
 		return &apierror.Exit{Code: job.ExitUsage, Err: errors.New("a job resumes with its own script, arguments and array index: name one job, and give only other options")}
 	}
 	if _, err := os.Stat(r.Dir); err != nil {
 		return fmt.Errorf("the job needs the directory that it was submitted from: %w", err)
 	}
-	if has(s.Options, "quiet") { // Accepted needs the line
-		s.Options, s.Stdout = without(s.Options, "quiet"), io.Discard
+	if s.Scheduler == nil {
+		if has(s.Options, "quiet") { // Accepted needs the line
+			s.Options, s.Stdout = without(s.Options, "quiet"), io.Discard
+		}
+		r.overrule(s.Options)
 	}
-	r.overrule(s.Options)
+	s.task = r.Task()
 	r.Variables = slices.DeleteFunc(slices.Clone(r.Variables), func(v string) bool { return strings.HasPrefix(v, system.JobVariable+"=") })
 	r.Variables = append(r.Variables, system.JobVariable+"="+filepath.Base(ledger))
 	s.env = append(r.environment(os.Environ()), r.Variables...)
 	r.Env, r.Resumes, r.Signal = sbatchVariables(s.env), ledger, cmp.Or(s.Signal, r.Signal)
-	s.Settings, s.Options, s.plain, s.Dir = r.Settings, r.Options, r.Plain, filepath.Dir(ledger)
+	if s.Settings, s.plain, s.Dir = r.Settings, r.Plain, filepath.Dir(ledger); s.Scheduler != nil {
+		return s.againFor(ctx, r)
+	}
+	s.Options = r.Options
 	return s.submitAs(ctx, filepath.Base(cmp.Or(r.Path, "script")), r.Text, r.Args...)
 }
 

@@ -2,9 +2,12 @@ package script
 
 import (
 	"io"
+	"os"
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"github.com/lampause/lampause/batch/internal/system"
 )
 
 func TestOverrule(t *testing.T) {
@@ -24,11 +27,13 @@ func TestOverrule(t *testing.T) {
 }
 
 func TestReceipt(t *testing.T) {
+	t.Setenv("PATH", t.TempDir()) // no scontrol
 	for printed, want := range map[string]string{
 		"12\n": "12 ", "12;far\n": "12 far", "5 hours left\nSubmitted batch job 12 on cluster far\n": "12 far", "slurm 22\n": "",
 	} {
 		got, out := "", &strings.Builder{}
-		r := &receipt{s: &Submission{Stdout: out, Accepted: func(id, cluster string) { got += id + " " + cluster }}}
+		s := &Submission{Client: system.NewClient(os.Getenv), Accepted: func(a Accepted) { got += a.Number + " " + a.Identity.Cluster }}
+		r := &receipt{to: out, read: func(lines string) { s.findJob(t.Context(), lines) }}
 		if _, err := io.Copy(r, iotest.OneByteReader(strings.NewReader(printed))); err != nil || got != want || out.String() != printed {
 			t.Errorf("%q: job %q, output %q, %v", printed, got, out, err)
 		}

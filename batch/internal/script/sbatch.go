@@ -2,6 +2,7 @@ package script
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,13 +18,12 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/host"
+	"github.com/lampause/lampause/batch/internal/system"
 )
 
-// triedVariable is set for sbatch, which may be a wrapper that calls lam sbatch. It lists the pid of the submitting
-// lam, and the commands of that name that have been called since.
-const triedVariable = "LAM_SBATCH"
+const triedVariable = system.SubmitterVariable
 
-// tried returns that list, unless this process has only inherited it through a job.
+// tried returns the list of that variable, unless this process has only inherited it through a job.
 func tried() []string {
 	list := strings.Split(os.Getenv(triedVariable), ":")
 	if pid, err := strconv.Atoi(list[0]); err == nil && slices.Contains(host.Lineage(os.Getppid()), pid) {
@@ -32,34 +32,34 @@ func tried() []string {
 	return nil
 }
 
-// Wrapped reports whether a lam that submits a job has called this one, through a wrapper named sbatch.
+// Wrapped reports whether a lam that submits a job has called this one, through a wrapper with the name of the submit command.
 func Wrapped() bool { return tried() != nil }
 
-// PassOn replaces a Wrapped process by the next sbatch in PATH.
+// PassOn replaces a Wrapped process by the next command of a name in PATH.
 //
 // Expected errors: exec.ErrNotFound.
-func PassOn(ctx context.Context, c Command) error {
+func PassOn(ctx context.Context, name string, c Command) error {
 	if c.Wrap != nil {
 		c.Options = append(c.Options, "--wrap="+*c.Wrap)
 	}
-	cmd := sbatchCommand(ctx, nil, slices.Concat(c.Options, c.Script)...)
+	cmd := submitCommand(ctx, name, nil, slices.Concat(c.Options, c.Script)...)
 	if cmd.Err != nil {
 		return cmd.Err
 	}
 	return fmt.Errorf("run %s: %w", cmd.Path, syscall.Exec(cmd.Path, cmd.Args, cmd.Environ()))
 }
 
-// sbatchCommand calls the first sbatch in PATH that has not led to this process. A nil env is our own.
-func sbatchCommand(ctx context.Context, env []string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "sbatch", args...)
+// submitCommand calls the first command of a name in PATH that has not led to this process. A nil env is our own.
+func submitCommand(ctx context.Context, name string, env []string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.Env, cmd.Err = env, fmt.Errorf("sbatch: %w; without Slurm, use lam batch", exec.ErrNotFound)
+	cmd.Env, cmd.Err = env, fmt.Errorf("%s: %w; without %s, use lam batch", name, exec.ErrNotFound, cmp.Or(map[string]string{"sbatch": "Slurm"}[name], "it"))
 	list := tried()
 	if list == nil {
 		list = []string{strconv.Itoa(os.Getpid())}
 	}
 	for _, dir := range filepath.SplitList(os.Getenv("PATH") + ":" + parseEnv(env)["PATH"]) {
-		if path, err := exec.LookPath(filepath.Join(dir, "sbatch")); err == nil && filepath.IsAbs(dir) && !slices.Contains(list, path) {
+		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil && filepath.IsAbs(dir) && !slices.Contains(list, path) {
 			cmd.Path, cmd.Err = path, nil
 			cmd.Env = append(cmd.Environ(), triedVariable+"="+strings.Join(append(list, path), ":"))
 			break
@@ -69,16 +69,20 @@ func sbatchCommand(ctx context.Context, env []string, args ...string) *exec.Cmd 
 }
 
 func (s *Submission) command(ctx context.Context, args []string) *exec.Cmd {
-	cmd := sbatchCommand(ctx, s.env, slices.Concat(s.Options, args)...)
+	name := "sbatch"
+	if s.Scheduler != nil {
+		name = s.Scheduler.Traits().Submit
+	}
+	cmd := submitCommand(ctx, name, s.env, slices.Concat(s.Options, args)...)
 	if s.Settings.Resumes != "" {
 		cmd.Dir = s.Settings.Dir
 	}
 	return cmd
 }
 
-func (s *Submission) sbatch(ctx context.Context, stdin io.Reader, args ...string) error {
+func (s *Submission) call(ctx context.Context, stdin io.Reader, args ...string) error {
 	cmd := s.command(ctx, args)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, &receipt{s: s}, s.Stderr
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, &receipt{to: s.Stdout, read: func(lines string) { s.findJob(ctx, lines) }}, s.Stderr
 	cmd.WaitDelay = time.Minute // a wrapper may leave a process behind
 	if err := cmd.Run(); !errors.Is(err, exec.ErrWaitDelay) {
 		return err
@@ -86,23 +90,41 @@ func (s *Submission) sbatch(ctx context.Context, stdin io.Reader, args ...string
 	return nil
 }
 
-// receipt passes the output of sbatch on, and finds the job in it. With --wait, sbatch runs as long as the job.
+var acceptedLine = regexp.MustCompile(`(?m)^(?:Submitted batch job )?(\d+)(?:(?:;| on cluster )(\S+))?\n`)
+
+// findJob calls Accepted for the first job that the output of the submit command names.
+func (s *Submission) findJob(ctx context.Context, lines string) {
+	var a Accepted
+	switch m := acceptedLine.FindStringSubmatch(lines); {
+	case s.accepted:
+	case s.Scheduler != nil:
+		a.Name, a.Identity = s.Scheduler.Accepted(ctx, s.Client, lines, s.task)
+		a.Number = a.Identity.Number
+	case m != nil:
+		a.Number = strings.TrimSuffix(m[1]+"_"+s.task, "_")
+		a.Name, a.Identity, a.Err = s.Client.Accepted(ctx, a.Number, m[2])
+	}
+	if a.Number != "" {
+		s.accepted = true
+		s.Accepted(a)
+	}
+}
+
+// receipt passes the output of the submit command on, and has its lines read. With sbatch --wait, the command runs as
+// long as the job.
 type receipt struct {
-	s    *Submission
+	to   io.Writer
+	read func(lines string)
 	line []byte // unfinished
 }
 
-var acceptedLine = regexp.MustCompile(`(?m)^(?:Submitted batch job )?(\d+)(?:(?:;| on cluster )(\S+))?\n`)
-
 // Write implements io.Writer.
 func (r *receipt) Write(p []byte) (int, error) {
-	_, _ = r.s.Stdout.Write(p) // the job is queued, and sbatch would not fail either
+	_, _ = r.to.Write(p) // the job is queued, and the command would not fail either
 	r.line = append(r.line, p...)
-	if m := acceptedLine.FindSubmatch(r.line); m != nil && !r.s.accepted {
-		r.s.accepted = true
-		r.s.Accepted(string(m[1]), string(m[2]))
-	}
-	r.line = r.line[bytes.LastIndexByte(r.line, '\n')+1:]
+	end := bytes.LastIndexByte(r.line, '\n') + 1
+	r.read(string(r.line[:end]))
+	r.line = r.line[end:]
 	return len(p), nil
 }
 

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/batch/internal/system"
 )
 
 // Script is the batch script of a running job.
@@ -19,6 +21,7 @@ type Script struct {
 	Settings    Settings
 	Lam         string              // path of lam
 	Getenv      func(string) string // finds Slurm's commands
+	Run         system.Run          // nil unless the job is of a system.Scheduler
 	PassWarning bool                // the script gets the signal before its time limit
 
 	interpreter []string // empty: as its first line says
@@ -34,7 +37,7 @@ type Script struct {
 func Open(argv []string) (*Script, error) {
 	at := slices.IndexFunc(argv, func(word string) bool { return filepath.Base(word) == spoolName })
 	if at < 0 {
-		at = slices.IndexFunc(argv, isText)
+		at = slices.IndexFunc(argv, IsText)
 	}
 	if at < 0 {
 		return nil, fmt.Errorf("found no script in the command %q", strings.Join(argv, " "))
@@ -47,11 +50,14 @@ func Open(argv []string) (*Script, error) {
 	if whole {
 		s.text, s.Settings, s.sealed = unseal(text)
 	}
+	if len(s.args) == 0 {
+		s.args = s.Settings.Arguments
+	}
 	return s, s.checkHead()
 }
 
-// isText reports whether path is a regular file that can be read, and no binary program.
-func isText(path string) bool {
+// IsText reports whether path is a regular file that can be read, and no binary program.
+func IsText(path string) bool {
 	if st, err := os.Stat(path); err != nil || !st.Mode().IsRegular() {
 		return false
 	}
@@ -77,6 +83,9 @@ var protectLine = regexp.MustCompile(`^#!.*\s` + ProtectCommand + `(\s|$)`)
 // command returns the command line that runs the script at path. It reads the #! line as the kernel does.
 func (s *Script) command(path string) []string {
 	interpreter := s.interpreter
+	if len(interpreter) == 0 && s.sealed && s.Run != nil {
+		interpreter = s.Run.Interpreter(s.text, s.Settings.Shell)
+	}
 	first, _, _ := strings.Cut(s.text, "\n")
 	line, named := strings.CutPrefix(first, "#!")
 	line = strings.Trim(line, " \t")
@@ -107,8 +116,8 @@ func (s *Script) Exec() error {
 
 // IsJob implements carry.Script.
 func (s *Script) IsJob() bool {
-	spool := filepath.Base(filepath.Dir(s.path))
-	return s.Getenv("SLURM_JOB_ID") != "" && filepath.Base(s.path) == spoolName ||
-		s.Getenv("PBS_JOBID") != "" && spool == "jobs" && filepath.Ext(s.path) == ".SC" ||
-		s.Getenv("JOB_SCRIPT") == s.path && spool == "job_scripts" // Grid Engine
+	if s.Run != nil {
+		return s.path == s.Run.ScriptPath()
+	}
+	return s.Getenv("SLURM_JOB_ID") != "" && filepath.Base(s.path) == spoolName
 }

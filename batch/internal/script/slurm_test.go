@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/slurmtest"
 	"github.com/lampause/lampause/internal/check/tier"
@@ -83,7 +84,7 @@ func (s site) raw(name string) string {
 	return string(text)
 }
 
-var messages = regexp.MustCompile(`(?m)^((lam|srun|slurmstepd\S*): .*|Terminated)\n`)
+var messages = regexp.MustCompile(`(?m)^((lam: |` + system.SlurmNotice + `).*|Terminated)\n`)
 
 func (s site) want(name, want string) {
 	s.t.Helper()

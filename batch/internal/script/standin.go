@@ -18,6 +18,8 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/step"
 	"github.com/lampause/lampause/batch/internal/step/options"
+	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/known"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/mask"
 	"github.com/lampause/lampause/internal/remote"
@@ -26,7 +28,9 @@ import (
 // StandIn runs in the place of the command argv[0]. srun and sbcast become lam's own, and so does ssh to a node of
 // the job. The others are the originals, with the environment of an unprotected script, as new jobs inherit it.
 //
-// Expected errors: *exec.ExitError, of the original.
+// Under another batch system, its commands start their tasks inside the job, or run outside of it.
+//
+// Expected errors: *exec.ExitError or *apierror.Exit, of the original.
 func StandIn(ctx context.Context, lam string, argv []string) error {
 	path, err := filepath.Abs(argv[0])
 	if err == nil {
@@ -57,6 +61,9 @@ func StandIn(ctx context.Context, lam string, argv []string) error {
 	}
 	env := parseEnv(os.Environ())
 	job := env.atStart(plain, dir)
+	if kind, err := statefile.Read(filepath.Join(dir, systemName), statefile.Small); err == nil && !strings.HasPrefix(name, "ssh") {
+		return standInFor(ctx, known.ByKind(system.Kind(kind)), dir, argv, &taskStarter{plain: plain, start: job, own: env})
+	}
 	if strings.HasPrefix(name, "ssh") && remote.Serves(ctx, argv[1:], func(key string) string { return job[key] }) {
 		return fmt.Errorf("run %s: %w", lam, syscall.Exec(lam, append([]string{"ssh"}, argv[1:]...), job.list()))
 	}
@@ -75,6 +82,31 @@ func StandIn(ctx context.Context, lam string, argv []string) error {
 		return showJob(cmd, dir)
 	}
 	return become(cmd)
+}
+
+// standInFor is StandIn for a command of a scheduler. Its links count, as several names share one program.
+func standInFor(ctx context.Context, scheduler system.Scheduler, dir string, argv []string, t *taskStarter) (err error) {
+	if t.slots, err = system.StoredSlots(dir); err != nil || scheduler == nil || len(t.slots) == 0 {
+		return fmt.Errorf("the job's hosts in %s cannot be read: %w", dir, cmp.Or(err, io.ErrUnexpectedEOF))
+	}
+	var tasks *system.Tasks
+	switch name := filepath.Base(argv[0]); {
+	case name == launcherShellName:
+		tasks, err = planLauncherShell(argv[1:])
+	case slices.Contains(scheduler.Traits().Starters, name):
+		tasks, err = scheduler.PlanTasks(append([]string{name}, argv[1:]...), system.TaskContext{Slots: t.slots, Getenv: func(key string) string { return t.start[key] }})
+	}
+	switch {
+	case err != nil:
+		return usageError(err)
+	case tasks != nil:
+		return t.run(ctx, tasks)
+	}
+	t.own.revert(t.plain)
+	if argv[0], err = filepath.Abs(argv[0]); err != nil {
+		return err
+	}
+	return callClient(ctx, scheduler, dir, argv, t.own)
 }
 
 // become replaces this process by cmd.

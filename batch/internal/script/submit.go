@@ -15,24 +15,37 @@ import (
 	"syscall"
 
 	"github.com/lampause/lampause/batch/internal/host"
+	"github.com/lampause/lampause/batch/internal/system"
 )
 
-// Submission is a call of sbatch.
+// Submission is a call of sbatch, or of the submit command of a scheduler.
 type Submission struct {
 	Command
+	Scheduler      system.Scheduler // nil for Slurm
+	Client         *system.Client
+	Spares         bool // the job has to outlive a node
 	Settings       Settings
 	Lam            string // path of lam, on the nodes as well
 	Dir            string // of the checkpoints; empty: the default
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	Warn           func(text string)
-	// Accepted is called as soon as sbatch has printed the job's number. cluster is empty for the default one.
-	Accepted func(number, cluster string)
+	// Accepted is called as soon as the command has printed the job's number.
+	Accepted func(Accepted)
 
 	env      []string               // of sbatch; nil: our own
 	plain    bool                   // the script is not to be sealed
 	text     atomic.Pointer[string] // as sbatch gets it
+	task     string                 // as in system.Submission
 	accepted bool
+}
+
+// Accepted is a job that the batch system has accepted.
+type Accepted struct {
+	Number   string // for users
+	Name     string // as system.Job.ID
+	Identity system.Identity
+	Err      error // why Name is unknown
 }
 
 // SiteFlag reports whether the help of sbatch lists an option without a value, as plugins add them. It asks
@@ -41,7 +54,7 @@ func SiteFlag(ctx context.Context, name, next string) bool {
 	if !strings.HasPrefix(next, "-") && findScript(next) == "" {
 		return false
 	}
-	help, _ := sbatchCommand(ctx, nil, "--help").Output() // the submission reports a broken sbatch
+	help, _ := submitCommand(ctx, "sbatch", nil, "--help").Output() // the submission reports a broken sbatch
 	listed, _ := regexp.Match(`(?m)^ {1,8}--`+regexp.QuoteMeta(name)+`(\[=|  |$)`, help)
 	return listed
 }
@@ -66,14 +79,17 @@ func findScript(name string) string {
 //
 // Expected errors: *exec.ExitError, after sbatch has printed the reason; exec.ErrNotFound.
 func (s *Submission) Run(ctx context.Context) error {
+	if s.Scheduler != nil {
+		return s.runFor(ctx)
+	}
 	s.Settings.Signal = cmp.Or(s.Signal, os.Getenv("SBATCH_SIGNAL"))
 	s.Settings.Dir, _ = syscall.Getwd() // sbatch fails without one
 	s.Settings.Options, s.Settings.Env = s.Options, sbatchVariables(os.Environ())
 	switch {
 	case slices.ContainsFunc(s.Options, func(o string) bool { return slices.Contains([]string{"-V", "--version", "--usage"}, o) }):
-		return s.sbatch(ctx, nil)
+		return s.call(ctx, nil)
 	case s.Wrap != nil && len(s.Script) > 0: // sbatch refuses that
-		return s.sbatch(ctx, nil, append([]string{"--wrap=" + *s.Wrap}, s.Script...)...)
+		return s.call(ctx, nil, append([]string{"--wrap=" + *s.Wrap}, s.Script...)...)
 	case s.Wrap != nil: // the command is in line 4, as in sbatch's own script
 		return s.submitAs(ctx, "wrap", "#!/bin/sh\n\n\n"+*s.Wrap+"\n")
 	case len(s.Script) == 0:
@@ -82,7 +98,7 @@ func (s *Submission) Run(ctx context.Context) error {
 	path := findScript(s.Script[0])
 	f, err := os.Open(path)
 	if err != nil { // for sbatch's own message and exit code, without the risk of an unprotected job
-		return cmp.Or(s.sbatch(ctx, nil, "--test-only", "--", s.Script[0]), fmt.Errorf("read %s: %w", s.Script[0], err))
+		return cmp.Or(s.call(ctx, nil, "--test-only", "--", s.Script[0]), fmt.Errorf("read %s: %w", s.Script[0], err))
 	}
 	text, err := readSubmittedFile(f)
 	if err = errors.Join(err, f.Close()); err != nil {
@@ -121,11 +137,9 @@ func (s *Submission) submitInput(ctx context.Context) error {
 
 // submitAs submits text from a temporary file, whose name is the default name of the job.
 func (s *Submission) submitAs(ctx context.Context, name, text string, args ...string) error {
-	dir, err := os.MkdirTemp("", "lam-sbatch-")
-	if err != nil { // $TMPDIR may exist only on the nodes
-		if dir, err = os.MkdirTemp("/tmp", "lam-sbatch-"); err != nil {
-			return err
-		}
+	dir, err := makeSubmitDir()
+	if err != nil {
+		return err
 	}
 	defer os.RemoveAll(dir)
 	s.Settings.Submitted = filepath.Join(dir, name)
@@ -137,6 +151,15 @@ func (s *Submission) submitAs(ctx context.Context, name, text string, args ...st
 	}
 	s.text.Store(&text)
 	return s.submit(ctx, s.Stdin, append([]string{s.Settings.Submitted}, args...)...)
+}
+
+// makeSubmitDir makes a temporary directory for a script.
+func makeSubmitDir() (string, error) {
+	dir, err := os.MkdirTemp("", "lam-sbatch-")
+	if err != nil { // $TMPDIR may exist only on the nodes
+		return os.MkdirTemp("/tmp", "lam-sbatch-")
+	}
+	return dir, nil
 }
 
 // seal returns what sbatch has to read. A script that sbatch refuses stays as it is.
@@ -164,7 +187,7 @@ var hetJob = regexp.MustCompile(`(?m)^#SBATCH\s+(het|pack)job`)
 // submits the job without.
 func (s *Submission) submit(ctx context.Context, stdin io.Reader, args ...string) error {
 	requeued := append([]string{"--requeue"}, args...)
-	err := s.sbatch(ctx, stdin, requeued...)
+	err := s.call(ctx, stdin, requeued...)
 	text := s.text.Load()
 	if err == nil || s.accepted || text == nil {
 		return err
@@ -178,7 +201,7 @@ func (s *Submission) submit(ctx context.Context, stdin io.Reader, args ...string
 		return err
 	}
 	s.Warn("this site refuses --requeue, so the job is submitted without it; at its time limit it continues as a new job")
-	return s.sbatch(ctx, strings.NewReader(*text), args...)
+	return s.call(ctx, strings.NewReader(*text), args...)
 }
 
 // Request returns what is known of a job that sbatch has accepted.
@@ -189,7 +212,7 @@ func (s *Submission) Request() *Request {
 // DefaultDir returns where such a job keeps its checkpoints without --lam-dir.
 func (s *Submission) DefaultDir() string {
 	dir := s.Request().value("--chdir", "-D")
-	if host.Writable(s.Settings.Dir) {
+	if host.Writable(s.Settings.Dir) || s.Scheduler != nil {
 		dir = ""
 	}
 	if !filepath.IsAbs(dir) {

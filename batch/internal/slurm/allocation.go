@@ -1,5 +1,5 @@
-// Package slurm runs the program of lam srun in a Slurm allocation. On one node that is a single job
-// step (Allocation.Step). On several it is a cluster with a task on each node (OnNodes), in which
+// Package slurm runs the program of lam srun, or a batch script, in a Slurm allocation. On one node that is a single job
+// step (Allocation.Step). On several it is a cluster of package nodes with a task on each (OnNodes), in which
 // another node takes over if that of the batch script dies (Heir). Package carry carries the program
 // from one allocation to the next.
 package slurm
@@ -7,20 +7,14 @@ package slurm
 import (
 	"strconv"
 
+	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/hostfile"
-	"github.com/lampause/lampause/internal/paths"
-	"github.com/lampause/lampause/mpirun"
 )
 
 // Allocation is the Slurm job in which this process runs.
-type Allocation struct {
-	Env  paths.Env
-	Note func(format string, args ...any) // prints a line for the user
-	// Process describes this process to mpirun, and catches signals until release is called.
-	Process func(name string) (p mpirun.Process, release func(), err error)
-}
+type Allocation struct{ nodes.Caller }
 
 // system returns the client of Slurm's controller.
 func (a *Allocation) system() *system.Slurm {
@@ -36,10 +30,10 @@ func (a *Allocation) Several(c rerun.Command) bool {
 }
 
 // Nodes returns the nodes of the job, none outside of one, and the words before a node's name that run a command there.
-func (a *Allocation) Nodes() (nodes []hostfile.Entry, launcher []string) {
-	nodes, err := hostfile.ParseList("SLURM_JOB_NODELIST", a.Env.Get("SLURM_JOB_NODELIST"))
+func (a *Allocation) Nodes() (all []hostfile.Entry, launcher []string) {
+	all, err := hostfile.ParseList("SLURM_JOB_NODELIST", a.Env.Get("SLURM_JOB_NODELIST"))
 	if err != nil {
 		return nil, nil
 	}
-	return nodes, a.steps(spread{}).Launcher
+	return all, a.stepOn(1, "--nodelist")
 }

@@ -3,24 +3,16 @@ package slurm
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/step/layout"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/paths"
-	"github.com/lampause/lampause/lamd/hosts"
-	"github.com/lampause/lampause/lamd/local"
 )
 
 // Cluster places the ranks of c on the nodes that are alive. options are passed to mpirun.
@@ -38,7 +30,32 @@ func (a *Allocation) Cluster(ctx context.Context, c rerun.Command, spares int, o
 	if a.Env.Get("SLURMD_NODENAME") == "" {
 		return nil, errors.New("this is no node of the job: run the script with sbatch, or the command with srun --overlap --nodes=1 --ntasks=1 --pty")
 	}
-	return &OnNodes{On: a.steps(placed), a: a, placed: placed, args: slices.Concat(options, a.command(c, placed))}, nil
+	n := &OnNodes{Engine: &nodes.Engine{Caller: a.Caller, Args: slices.Concat(options, a.command(c, placed))}, a: a, placed: placed}
+	n.Allocation, n.Extras = allocated{a.system(), n}, allocated{a.system(), n}
+	n.adoptPlacement(ctx)
+	return n, nil
+}
+
+// OnNodes is an engine whose ranks are placed as srun would.
+type OnNodes struct {
+	*nodes.Engine
+	a      *Allocation
+	placed spread
+	view   *view // nil unless the program starts its tasks itself
+}
+
+// adoptPlacement gives the engine the hosts of placed and view.
+func (n *OnNodes) adoptPlacement(ctx context.Context) {
+	n.Ranks, n.Pods = n.placed.ranks, nil
+	var all []system.Host
+	for _, h := range n.placed.hosts {
+		all = append(all, system.Host{Name: h.Host, Slots: h.Slots})
+	}
+	if n.view != nil {
+		n.Pods = all[:len(n.view.nodes)]
+	}
+	launch, _ := n.Allocation.Launch(ctx, all) // it only puts words together
+	n.SetHosts(n.Env.Get("SLURM_JOB_ID"), all, n.placed.spares, launch)
 }
 
 // Step returns the command line that runs its arguments as a step on this node, with the Slurm variables
@@ -99,42 +116,13 @@ func (a *Allocation) heeded(c rerun.Command) error {
 	return CheckWithoutStandIn(c)
 }
 
-// noSpare returns the options of mpirun for a loss without a spare. Slurm never gives a lost
-// node back to a job: to wait for one would only use up the time of the others.
-func (a *Allocation) noSpare() []string {
-	if a.Env.Get("LAM_NO_SPARE") != "" {
-		return nil
-	}
-	return []string{"--no-spare", "abort"}
-}
-
 // command returns the arguments of mpirun for what srun was to run.
 func (a *Allocation) command(c rerun.Command, s spread) []string {
-	args := a.noSpare()
+	args := a.NoSpare()
 	if mpilib.IsLauncher(c.Program[0]) {
 		return append(args, c.Program[1:]...)
 	}
 	return append(append(args, "-n", strconv.Itoa(s.ranks)), c.Program...)
-}
-
-// steps describes a cluster on the nodes of the job, in directories that no other job has:
-// a user's jobs may share hosts, and the hosts may share $TMPDIR. Its pods use the hosts' network or TAP links, as clusters that
-// share a host cannot both have the port of VXLAN.
-func (a *Allocation) steps(s spread) hosts.Options {
-	name := paths.BatchName(a.Env.UID, a.Env.Get("SLURM_JOB_ID"))
-	in := func(key, otherwise string) string {
-		if dir := a.Env.Get(key); dir != "" {
-			otherwise = dir
-		}
-		return filepath.Join(otherwise, name)
-	}
-	return hosts.Options{
-		Hosts: s.hosts, Spares: s.spares, Network: "tap", Version: version.Build().String(), Wait: local.DefaultWait,
-		RuntimeDir: in("LAM_RUNTIME_DIR", "/tmp"), StateDir: in("LAM_STATE_DIR", a.Env.Temp) + "-state-" + paths.HostField,
-		Daemon:   []string{hosts.PreferHostNetwork, "--hang-grace=40s"}, // Slurm suspends and resumes the nodes of a job many seconds apart
-		Say:      func(string) {},                                       // the script's output is the program's
-		Launcher: a.stepOn(1, "--nodelist"), LaunchAll: a.oneStep(s),
-	}
 }
 
 // ownStepsMax is the number of nodes up to which each has a step of its own. A step takes two requests of the 30
@@ -143,13 +131,13 @@ func (a *Allocation) steps(s spread) hosts.Options {
 const ownStepsMax = 4
 
 // oneStep returns hosts.Options.LaunchAll.
-func (a *Allocation) oneStep(s spread) []string {
-	if len(s.hosts) <= ownStepsMax {
+func (a *Allocation) oneStep(hosts []system.Host) []string {
+	if len(hosts) <= ownStepsMax {
 		return nil
 	}
 	var names []string
-	for _, h := range s.hosts {
-		names = append(names, h.Host)
+	for _, h := range hosts {
+		names = append(names, h.Name)
 	}
 	// srun must be done with the streams of every other node, or the loss of that ends the step. slurmstepd holds a
 	// task's standard error open, and with --error=none srun still reads it: so only the task on this node has one.
@@ -161,8 +149,8 @@ func (a *Allocation) oneStep(s spread) []string {
 
 // stepOn returns the srun of a step with one task on each of some nodes. A step has all that the job has on its
 // hosts, unless it asks for less, as by exactVariables.
-func (a *Allocation) stepOn(nodes int, more ...string) []string {
-	n := strconv.Itoa(nodes)
+func (a *Allocation) stepOn(count int, more ...string) []string {
+	n := strconv.Itoa(count)
 	return slices.Concat(without(exactVariables()), a.unexported(), []string{
 		"srun", "--overlap", "--nodes=" + n, "--ntasks=" + n, "--mem=0",
 		"--no-kill", "--kill-on-bad-exit=0", "--wait=0", "--cpu-bind=none", "--mpi=none", "--export=ALL",
@@ -177,21 +165,4 @@ func (a *Allocation) unexported() (all []string) {
 		}
 	}
 	return all
-}
-
-// Apart gives a cluster directories that no other cluster of the job uses: programs may run side by side. All
-// clusters are booted from this host, so each holds a number that is free here until release. Number 1 leaves
-// the directories unchanged.
-func (n *OnNodes) Apart(ctx context.Context) (release func(), err error) {
-	for i := 1; ; i++ {
-		l, err := new(net.ListenConfig).Listen(ctx, "unix", fmt.Sprintf("@lam-%d-%s-%d", n.a.Env.UID, n.a.Env.Get("SLURM_JOB_ID"), i))
-		if errors.Is(err, unix.EADDRINUSE) {
-			continue
-		}
-		if i > 1 {
-			n.On.RuntimeDir += fmt.Sprintf("-%d", i)
-			n.On.StateDir += fmt.Sprintf("-%d", i)
-		}
-		return func() { _ = l.Close() }, err
-	}
 }

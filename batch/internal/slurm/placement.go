@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/hostfile"
 	"github.com/lampause/lampause/internal/usertext"
-	"github.com/lampause/lampause/job"
 )
 
 // spread says where the ranks of a program run in a job of Slurm with several nodes. Spares
@@ -23,28 +23,17 @@ type spread struct {
 }
 
 // String is for users.
-func (s spread) String() string {
-	var nodes []job.NodeID
-	for _, h := range s.hosts {
-		nodes = append(nodes, job.NodeID(h.Host))
-	}
-	use := len(nodes) - s.spares
-	text := fmt.Sprintf("%d ranks on %s", s.ranks, job.NodeList(nodes[:use]))
-	if s.spares == 0 {
-		return text + ", no spare: --lam-spares 1 keeps a node free"
-	}
-	return text + ", spare: " + job.NodeList(nodes[use:])
-}
+func (s spread) String() string { return nodes.PlacementText(s.hosts, s.ranks, s.spares) }
 
 // crowded returns a warning if a node has fewer CPUs than ranks, else "". here is how many CPUs a step
 // has really got on this node.
 func (s spread) crowded(getenv func(string) string, here int) string {
 	cpus := map[string]int{}
-	nodes, err1 := hostfile.ParseList("SLURM_JOB_NODELIST", getenv("SLURM_JOB_NODELIST"))
-	allocated, err2 := counts(getenv("SLURM_JOB_CPUS_PER_NODE"))
-	if err1 == nil && err2 == nil && len(nodes) == len(allocated) {
-		for i, n := range nodes {
-			cpus[n.Host] = allocated[i]
+	all, err1 := hostfile.ParseList("SLURM_JOB_NODELIST", getenv("SLURM_JOB_NODELIST"))
+	granted, err2 := counts(getenv("SLURM_JOB_CPUS_PER_NODE"))
+	if err1 == nil && err2 == nil && len(all) == len(granted) {
+		for i, n := range all {
+			cpus[n.Host] = granted[i]
 		}
 	}
 	cpus[getenv("SLURMD_NODENAME")] = here

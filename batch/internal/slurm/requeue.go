@@ -12,6 +12,8 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/ledger"
+	"github.com/lampause/lampause/batch/internal/nodes"
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/wait"
@@ -54,7 +56,7 @@ func (h *Heir) store(ctx context.Context, id job.ID) {
 	}
 	if err == nil && !is.State.Final() {
 		err = carry.Adopt(ctx, h.Dir, func(ctx context.Context, images *image.JobDir, printed string) (carry.Saved, error) {
-			return storedSince(ctx, h.Client.VacateTo, id, images, printed)
+			return nodes.StoredSince(ctx, h.Client.VacateTo, id, images, printed)
 		})
 		if err == nil {
 			return
@@ -77,7 +79,7 @@ func (h *Heir) store(ctx context.Context, id job.ID) {
 //
 // Expected errors: the batch host is not known to be lost.
 func (h *Heir) NoMajority(ctx context.Context) error {
-	if living := h.living(ctx); len(living) == 0 || slices.Contains(living, string(h.Script)) {
+	if living, _ := (allocated{Slurm: h.system()}).Hosts(ctx); len(living) == 0 || slices.ContainsFunc(living, func(one system.Host) bool { return one.Name == string(h.Script) }) {
 		return errors.New("the batch host is still in the job")
 	}
 	return h.requeue(context.WithoutCancel(ctx))

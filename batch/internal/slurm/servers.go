@@ -40,9 +40,10 @@ func hiddenServers(config string, nodes []string) map[string][]uint16 {
 	return hidden
 }
 
-// servers returns job.Script.Servers.
-func (n *OnNodes) servers(ctx context.Context) map[string][]netip.AddrPort {
-	config, _ := n.a.system().Config(ctx) // few sites need it, and a busy controller must not end the job
+// Servers implements nodes.Extras.
+func (s allocated) Servers(ctx context.Context) map[string][]netip.AddrPort {
+	n := s.n
+	config, _ := s.Config(ctx) // few sites need it, and a busy controller must not end the job
 	servers := map[string][]netip.AddrPort{}
 	for host, ports := range hiddenServers(config, n.view.nodes) {
 		addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip4", host)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/slurmtest"
 	"github.com/lampause/lampause/internal/check/tier"
@@ -323,7 +324,7 @@ func wantUndisturbed(t *testing.T, c *slurmtest.Cluster, job map[string]string, 
 	}
 }
 
-var message = regexp.MustCompile(`^(lam|srun|slurmstepd\S*): `)
+var message = regexp.MustCompile(`^(lam: |` + system.SlurmNotice + `)`)
 
 // wantOutput compares a file without the messages of lam and Slurm, and returns those.
 func wantOutput(t *testing.T, c *slurmtest.Cluster, name, want string) (said string) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/ledger"
+	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/control"
@@ -24,17 +25,17 @@ import (
 	"github.com/lampause/lampause/mpirun"
 )
 
-// heir returns the command that takes over if the node of the batch script dies: the job's other steps live
-// on, and nothing else would end the job. step is the directory where the program is stored.
-func (n *OnNodes) heir(ctx context.Context, step string) hosts.Heir {
-	a, on := n.a, n.On
+// Heir implements nodes.Extras. The job's other steps outlive the node of the batch script, and nothing else would
+// end the job.
+func (s allocated) Heir(ctx context.Context, step string, stdout *os.File) hosts.Heir {
+	a, on := s.n.a, s.n.On
 	slurm := a.system()
 	said := filepath.Join(slurm.Home(), "slurm-"+slurm.ID()+".out")
 	if all := system.ScriptOutputs(a.Env.Get); len(all) > 0 && regular(all[0].Path) {
 		said = all[0].Path
 	}
-	out, err := os.Readlink(fdPath(n.stdout))
-	if err != nil || !regular(out) {
+	out := nodes.PathOf(stdout)
+	if !regular(out) {
 		out = said
 	}
 	node := a.Env.Get("SLURMD_NODENAME")
@@ -50,7 +51,7 @@ func (n *OnNodes) heir(ctx context.Context, step string) hosts.Heir {
 		"env", "LAM_RUNTIME_DIR=" + on.RuntimeDir, "LAM_STATE_DIR=" + on.StateDir, lam, "heir", node, out + ".lam", said, step,
 	}
 	h := hosts.Heir{Of: job.NodeID(node), Grace: o.Grace, Command: command, NoMajority: append(slices.Clone(command), "--no-majority")}
-	if n.script {
+	if s.n.Script {
 		h.Command = append(h.Command, "--requeue")
 	}
 	return h
@@ -184,13 +185,13 @@ func (h *Heir) checkpoint(ctx context.Context, id job.ID, last bool) (carry.Node
 	var s carry.Saved
 	took := wait.Stopwatch()
 	err := carry.Adopt(ctx, h.Dir, func(ctx context.Context, images *image.JobDir, printed string) (_ carry.Saved, err error) {
-		s, err = storedSince(ctx, store, id, images, printed)
+		s, err = nodes.StoredSince(ctx, store, id, images, printed)
 		return s, err
 	})
 	if err != nil || last {
 		return carry.NodesCost{}, err
 	}
-	return *new(costs).of(ctx, h.Client, id, s.Epoch, took()), nil
+	return nodes.CostOf(ctx, h.Client, id, s.Epoch, took()), nil
 }
 
 // attend stores checkpoints of a program for its step, while it runs and when a signal announces the end of
@@ -240,8 +241,8 @@ var errBack = errors.New("is back with the batch script, which goes on itself")
 //
 // Expected errors: errBack; those of a cluster that does not answer.
 func (h *Heir) alone(ctx context.Context) error {
-	nodes, err := h.Client.Nodes(ctx)
-	if err == nil && !slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Node == h.Script && n.State == "dead" }) {
+	all, err := h.Client.Nodes(ctx)
+	if err == nil && !slices.ContainsFunc(all, func(n control.Node) bool { return n.Node == h.Script && n.State == "dead" }) {
 		err = fmt.Errorf("%s %w", h.Script, errBack)
 	}
 	return err
@@ -256,7 +257,7 @@ func (h *Heir) adopt(ctx context.Context) {
 			if err != nil || len(jobs) == 0 {
 				return carry.Saved{}, err
 			}
-			return remains(ctx, h.Client, jobs[0].Job, images, printed)
+			return nodes.StoreRemains(ctx, h.Client, jobs[0].Job, images, printed)
 		})
 	}
 	if err != nil && !errors.Is(err, errBack) {

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/internal/check/controltest"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/paths"
@@ -42,7 +43,7 @@ func TestScriptIsBack(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-			a := &Allocation{Env: paths.Env{Get: variables{"SLURM_JOB_ID": "100"}.get}, Note: t.Logf}
+			a := &Allocation{nodes.Caller{Env: paths.Env{Get: variables{"SLURM_JOB_ID": "100"}.get}, Note: t.Logf}}
 			h := Heir{Allocation: a, Client: paths.Dirs{Runtime: runtime}.Client(), Script: "n1", Dir: step}
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/step"
 	"github.com/lampause/lampause/batch/internal/step/layout"
@@ -148,22 +149,22 @@ func (t *Tasks) suitsPods(ctx context.Context) bool {
 	if slices.ContainsFunc(strings.Fields(standInOnly+"prolog epilog task-epilog time wait"), o.IsSet) {
 		return false
 	}
-	return o.MPI != "none" && cmp.Or(o.Distribution.Nodes, options.Block) == options.Block && pathOf(os.Stdin) == os.DevNull &&
+	return o.MPI != "none" && cmp.Or(o.Distribution.Nodes, options.Block) == options.Block && nodes.PathOf(os.Stdin) == os.DevNull &&
 		t.library(ctx).Protocol == mpi.PMI1
 }
 
 // fitCluster makes spares of the nodes behind the last task, and gives the others their numbers of tasks.
 func (t *Tasks) fitCluster(ctx context.Context, flags []string) (err error) {
-	nodes, slots := t.Cluster.view.nodes, t.Cluster.view.tasks
+	names, slots := t.Cluster.view.nodes, t.Cluster.view.tasks
 	if t.layout != nil {
 		slots = nil
 	}
 	for _, share := range t.layout {
-		at := slices.Index(nodes, share.Node.Name)
+		at := slices.Index(names, share.Node.Name)
 		slots = append(slots, make([]int, max(at+1-len(slots), 0))...)
 		slots[at] = len(share.Ranks)
 	}
-	if len(slots) < len(nodes) {
+	if len(slots) < len(names) {
 		all, _ := strconv.Atoi(t.a.Env.Get("SLURM_JOB_NUM_NODES")) // Several has read it
 		if t.Cluster, err = t.a.launch(ctx, []string{t.lam}, all-len(slots), flags); err != nil {
 			return err
@@ -181,9 +182,10 @@ func (t *Tasks) fitCluster(ctx context.Context, flags []string) (err error) {
 	}
 	t.asRanks = t.asRanks && !slices.Contains(slots, 0)
 	if t.asRanks {
-		n.args = slices.Concat(flags, t.a.noSpare(), []string{"--launcher", "pmi", "--"})
+		n.Args = slices.Concat(flags, t.a.NoSpare(), []string{"--launcher", "pmi", "--"})
 	}
-	n.On, n.name = t.a.steps(n.placed), filepath.Base(t.command.Program[0])
+	n.Name = filepath.Base(t.command.Program[0])
+	n.adoptPlacement(ctx)
 	return nil
 }
 

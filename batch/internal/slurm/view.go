@@ -3,9 +3,9 @@ package slurm
 import (
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/lampause/lampause/batch/internal/step/layout"
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/hostfile"
 )
 
@@ -89,10 +89,10 @@ func (v view) totalTasks() (sum int) {
 	return sum
 }
 
-// environ returns env with the view's values in those variables that Slurm has set.
-func (v view) environ(env []string) []string {
+// variables returns system.View.Variables.
+func (v view) variables() map[string]string {
 	if v.whole {
-		return env
+		return nil
 	}
 	list, nodes, tasks := layout.Hostlist(v.nodes), strconv.Itoa(len(v.nodes)), strconv.Itoa(v.totalTasks())
 	values := map[string]string{
@@ -104,11 +104,11 @@ func (v view) environ(env []string) []string {
 	if v.moved > 0 {
 		values["SLURM_NTASKS_PER_NODE"] = strconv.Itoa(slices.Max(v.tasks))
 	}
-	env = slices.Clone(env)
-	for i, entry := range env {
-		if name, _, _ := strings.Cut(entry, "="); values[name] != "" {
-			env[i] = name + "=" + values[name]
-		}
-	}
+	return values
+}
+
+// environ returns env with the view's values in those variables that Slurm has set.
+func (v view) environ(env []string) []string {
+	env, _ = system.View{Variables: v.variables()}.Apply(env, "") // it has no files
 	return env
 }

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -122,9 +123,9 @@ func (p pipelines) messagesReach(path string) bool {
 func (p pipelines) cutCopies(path, key string, size int64, spooled string, by aside.Writer) error {
 	t := p.streams
 	s := t.step
-	var own, notices []string // prefixes of the messages that the file may have got
+	var own, notices *regexp.Regexp // the messages that the file may have got
 	if p.messagesReach(path) {
-		own, notices = []string{messagePrefix}, []string{messagePrefix, "srun: ", "slurmstepd"}
+		own, notices = ownMessage, anyMessage
 	}
 	to := s.Record.ReaderLogs[key].Bytes
 	spools := map[int64]string{to: spooled} // by where their copies begin
@@ -142,10 +143,10 @@ func (p pipelines) cutCopies(path, key string, size int64, spooled string, by as
 	}
 	starts := append(slices.Sorted(maps.Keys(spools)), size)
 	for i, end := range starts[1:] {
-		if onlyCopy(path, starts[i], end, spools[starts[i]], own...) {
+		if onlyCopy(path, starts[i], end, spools[starts[i]], own) {
 			continue
 		}
-		if !onlyCopy(path, starts[i], end, spools[starts[i]], notices...) {
+		if !onlyCopy(path, starts[i], end, spools[starts[i]], notices) {
 			return nil
 		}
 		by = aside.Unknown // Slurm's notices may be another job's
@@ -228,9 +229,9 @@ func endSumOf(f *os.File, end int64) uint32 {
 	return crc32.ChecksumIEEE(page[:n])
 }
 
-// onlyCopy reports whether a part of a file has nothing but the beginning of another. It may also have messages that
-// begin with one of the prefixes, which may interrupt a line.
-func onlyCopy(path string, from, to int64, original string, prefixes ...string) bool {
+// onlyCopy reports whether a part of a file has nothing but the beginning of another. It may also have the messages
+// whose beginning message matches, unless that is nil. They may interrupt a line.
+func onlyCopy(path string, from, to int64, original string, message *regexp.Regexp) bool {
 	f, err := os.Open(path)
 	if err != nil {
 		return false
@@ -249,9 +250,9 @@ func onlyCopy(path string, from, to int64, original string, prefixes ...string) 
 		if from += int64(len(line)); len(line) == 0 {
 			return false
 		}
-		if !bytes.Equal(line, next) {
-			for _, prefix := range prefixes {
-				line, _, _ = bytes.Cut(line, []byte(prefix))
+		if !bytes.Equal(line, next) && message != nil {
+			if at := message.FindIndex(line); at != nil {
+				line = line[:at[0]]
 			}
 		}
 		if !bytes.HasPrefix(next, line) {

@@ -4,9 +4,10 @@ import (
 	"bufio"
 	"io"
 	"os"
-	"strings"
+	"regexp"
 
 	"github.com/lampause/lampause/batch/internal/ledger"
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/job"
 )
 
@@ -35,8 +36,14 @@ const messagePrefix = "lam: "
 
 // onlyOwnMessages reports whether a part of a file has nothing but messages of lam.
 func onlyOwnMessages(path string, from, to int64) bool {
-	return from >= to || onlyCopy(path, from, to, os.DevNull, messagePrefix)
+	return from >= to || onlyCopy(path, from, to, os.DevNull, ownMessage)
 }
+
+// The beginnings of lam's messages, and of those of lam or Slurm.
+var (
+	ownMessage = regexp.MustCompile(messagePrefix)
+	anyMessage = regexp.MustCompile(messagePrefix + "|" + system.SlurmNotice)
+)
 
 // onlyMessages reports whether a part of a file has nothing but messages of lam and Slurm.
 func onlyMessages(path string, from, to int64) bool { return onlyKnown(path, from, to, nil) }
@@ -50,7 +57,7 @@ func onlyKnown(path string, from, to int64, known map[string]bool) bool {
 	defer func() { _ = f.Close() }() // only read
 	lines := bufio.NewScanner(io.NewSectionReader(f, from, to-from))
 	for lines.Scan() {
-		if name, _, _ := strings.Cut(lines.Text(), ": "); name != "lam" && name != "srun" && !strings.HasPrefix(name, "slurmstepd") && !known[lines.Text()] {
+		if at := anyMessage.FindStringIndex(lines.Text()); (at == nil || at[0] > 0) && !known[lines.Text()] {
 			return false
 		}
 	}

@@ -1,6 +1,7 @@
 package system
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/host"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
@@ -21,7 +23,8 @@ type Rules struct {
 	// ExitCode of Leader asks for another run; 0 if Requeue has done that.
 	ExitCode int
 
-	Nodes      int
+	Nodes      int      // of a job that has no Allocation
+	Strays     []int    // descriptors that the batch system has leaked to the job, and that another run lacks
 	RerunCodes []int    // with which a job asks to start again from its beginning
 	StopsGroup bool     // a suspension may stop only the process group of Leader
 	Sandbox    *Sandbox // nil if the working directory outlives the run
@@ -35,40 +38,53 @@ func RulesOf(s System) Rules {
 	return Rules{}
 }
 
-// detected is the common part of the batch systems that Detect recognises.
-type detected struct {
-	*described
-	rules Rules
+// Detected is the common part of the batch systems that Detect recognises.
+type Detected struct {
+	*Described
+	Rules Rules
 }
 
-func (d *detected) jobRules() Rules { return d.rules }
+func (d *Detected) jobRules() Rules { return d.Rules }
 
-// Detect returns the job of Grid Engine, PBS or HTCondor that this process belongs to; what s has overrules
+// ExitCode returns the status of a run whose program is stored. Without a rule it is code.
+func ExitCode(s System, code int) int {
+	if e, ok := s.(interface{ ExitsWithZero() bool }); ok && e.ExitsWithZero() {
+		return 0
+	}
+	return cmp.Or(RulesOf(s).ExitCode, code)
+}
+
+// Detect returns the job of HTCondor or of one of the schedulers that this process belongs to; what s has overrules
 // what they say. For other systems, and with s.Requeue, only s describes the job.
 //
 // Expected errors: a TimeLeft that is neither a time nor a command.
-func Detect(ctx context.Context, s Settings, getenv func(string) string) (System, error) {
-	d, err := describe(s, getenv)
+func Detect(ctx context.Context, s Settings, getenv func(string) string, schedulers ...Scheduler) (System, error) {
+	d, err := describe(s, getenv, schedulers...)
 	if err != nil {
 		return nil, err
 	}
 	if s.Requeue == "" {
-		for _, detect := range []func(context.Context, *described) System{detectHTCondor, detectGridEngine, detectPBS} {
-			if system := detect(ctx, d); system != nil {
-				return system, nil
+		if condor := detectHTCondor(d); condor != nil {
+			return condor, nil
+		}
+		for _, scheduler := range schedulers {
+			if run := scheduler.Detect(ctx, d); run != nil {
+				return run, nil
 			}
 		}
 	}
-	d.s.setDefaults(defaultGrace, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2, unix.SIGXCPU)
+	d.Settings.SetDefaults(DefaultGrace, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2, unix.SIGXCPU)
 	return d, nil
 }
 
 // ErrResubmit says that this job cannot, or must not, ask for another run.
 var ErrResubmit = errors.New("the program is stored, and continues if the batch system runs the job again")
 
-const defaultGrace = 10 * time.Second
+// DefaultGrace is Settings.Grace where the batch system does not say.
+const DefaultGrace = 10 * time.Second
 
-func (s *Settings) setDefaults(grace time.Duration, signals ...unix.Signal) {
+// SetDefaults sets the grace time and the signals, unless the user has.
+func (s *Settings) SetDefaults(grace time.Duration, signals ...unix.Signal) {
 	if !s.GraceGiven {
 		s.Grace = grace
 	}
@@ -77,9 +93,9 @@ func (s *Settings) setDefaults(grace time.Duration, signals ...unix.Signal) {
 	}
 }
 
-// job returns the job whose own ID is own. If shared is another ID, it works in the ledger of that one.
-func (d *detected) job(own, shared string) Job {
-	j := Job{ID: own, Run: d.session, Identity: Identity{Kind: KindOther}, Outputs: outputsOf(d.rules.Leader)}
+// NewJob returns the job whose own ID is own. If shared is another ID, it works in the ledger of that one.
+func (d *Detected) NewJob(own, shared string) Job {
+	j := Job{ID: own, Run: d.RunName, Identity: Identity{Kind: KindOther}, Outputs: outputsOf(d.Rules.Leader)}
 	if named := d.getenv(JobVariable); named != "" {
 		j.Named = true
 		if shared = JobID(named); strings.HasPrefix(named, "slurm-") {
@@ -92,9 +108,9 @@ func (d *detected) job(own, shared string) Job {
 	return j
 }
 
-// sessionLeader returns our oldest ancestor in this session, which may be this process. It returns 0 in a
+// SessionLeader returns our oldest ancestor in this session, which may be this process. It returns 0 in a
 // session with a terminal, where somebody works interactively.
-func sessionLeader() (leader int) {
+func SessionLeader() (leader int) {
 	own, err := procfs.ReadStat(os.Getpid())
 	if err != nil || own.TTY != 0 {
 		return 0
@@ -114,8 +130,8 @@ func (r Rules) Callers() []int {
 	return ancestors[:slices.Index(ancestors, r.Leader)+1]
 }
 
-// startOf returns when a process started, by the monotonic clock; now if it cannot be inspected.
-func startOf(pid int) time.Time {
+// StartOf returns when a process started, by the monotonic clock; now if it cannot be inspected.
+func StartOf(pid int) time.Time {
 	started, err := procfs.Started(pid)
 	if err != nil {
 		return time.Now()
@@ -123,15 +139,20 @@ func startOf(pid int) time.Time {
 	return started
 }
 
-// locateIn is Locate for a list of directories and search paths.
-func locateIn(name string, paths ...string) string {
-	for _, path := range paths {
-		if found := Locate(name, func(string) string { return path }); found != name {
-			return found
-		}
-	}
-	return name
-}
+// LocateIn is Locate for a search path.
+func LocateIn(name, path string) string { return Locate(name, func(string) string { return path }) }
 
 // Apply reports whether there are any rules.
 func (r Rules) Apply() bool { return r.Leader != 0 }
+
+// ReadAssignments reads the NAME=VALUE lines of a file; none if it cannot be read.
+func ReadAssignments(path string) map[string]string {
+	text, _ := statefile.Read(path, statefile.Small)
+	values := map[string]string{}
+	for line := range strings.Lines(string(text)) {
+		if name, value, ok := strings.Cut(line, "="); ok {
+			values[strings.TrimSpace(name)] = strings.TrimSpace(value)
+		}
+	}
+	return values
+}

@@ -41,14 +41,14 @@ func (ad classAd) files(attributes ...string) (names []string) {
 
 // htcondor is a job of HTCondor. That runs an evicted job again by itself, and cannot be asked from a node.
 type htcondor struct {
-	detected
+	Detected
 	ad        classAd
 	scratch   string
 	inScratch bool // the working directory is lost with the run
 }
 
-func detectHTCondor(_ context.Context, d *described) System {
-	ad, leader := classAd(readAssignments(d.getenv("_CONDOR_JOB_AD"))), sessionLeader()
+func detectHTCondor(d *Described) System {
+	ad, leader := classAd(ReadAssignments(d.getenv("_CONDOR_JOB_AD"))), SessionLeader()
 	wd, err := os.Getwd()
 	if ad["ClusterId"] == "" || d.getenv("_CONDOR_SCRATCH_DIR") == "" || leader == 0 || err != nil {
 		return nil
@@ -56,15 +56,15 @@ func detectHTCondor(_ context.Context, d *described) System {
 	if stored, _ := filepath.Glob(".lam/no-job/*/step.json"); len(stored) > 0 && ad["NumJobStarts"] != "0" { // by an earlier release
 		return nil
 	}
-	h := &htcondor{detected: detected{d, Rules{Leader: leader}}, ad: ad, scratch: host.Resolved(d.getenv("_CONDOR_SCRATCH_DIR"))}
+	h := &htcondor{Detected: Detected{d, Rules{Leader: leader}}, ad: ad, scratch: host.Resolved(d.getenv("_CONDOR_SCRATCH_DIR"))}
 	if code, err := strconv.Atoi(ad["SuccessCheckpointExitCode"]); err == nil {
-		h.rules.ExitCode, h.rules.RerunCodes = code, []int{code}
+		h.Rules.ExitCode, h.Rules.RerunCodes = code, []int{code}
 	}
-	h.rules.Nodes, _ = strconv.Atoi(d.getenv("_CONDOR_NPROCS"))
-	if h.inScratch = job.Within(host.Resolved(wd), []string{h.scratch}); h.inScratch && h.rules.ExitCode != 0 {
-		h.rules.Sandbox = &Sandbox{Dir: h.scratch, ad: ad, run: d.session, inherits: d.getenv(JobVariable) != ""}
+	h.Rules.Nodes, _ = strconv.Atoi(d.getenv("_CONDOR_NPROCS"))
+	if h.inScratch = job.Within(host.Resolved(wd), []string{h.scratch}); h.inScratch && h.Rules.ExitCode != 0 {
+		h.Rules.Sandbox = &Sandbox{Dir: h.scratch, ad: ad, run: d.RunName, inherits: d.getenv(JobVariable) != ""}
 	}
-	d.s.setDefaults(10*time.Minute, unix.SIGTERM, cmp.Or(SignalNamed(ad.text("KillSig")), unix.SIGTERM)) // the default of MachineMaxVacateTime
+	d.Settings.SetDefaults(10*time.Minute, unix.SIGTERM, cmp.Or(SignalNamed(ad.text("KillSig")), unix.SIGTERM)) // the default of MachineMaxVacateTime
 	return h
 }
 
@@ -78,11 +78,11 @@ func (h *htcondor) Home() string {
 
 // Job implements System.
 func (h *htcondor) Job(context.Context) (Job, error) {
-	j := h.job(h.ad.id(), "")
-	j.outputKeys = map[string]string{}
+	j := h.NewJob(h.ad.id(), "")
+	j.OutputKeys = map[string]string{}
 	for _, o := range j.Outputs {
 		if name, ok := strings.CutPrefix(o.Path, h.scratch+"/"); ok {
-			j.outputKeys[o.Path] = "sandbox:" + name
+			j.OutputKeys[o.Path] = "sandbox:" + name
 		}
 	}
 	return j, nil
@@ -90,7 +90,7 @@ func (h *htcondor) Job(context.Context) (Job, error) {
 
 // Prepare implements System.
 func (h *htcondor) Prepare(context.Context) error {
-	if h.inScratch && h.rules.Sandbox == nil {
+	if h.inScratch && h.Rules.Sandbox == nil {
 		return errors.New("its checkpoints are lost with the sandbox: add checkpoint_exit_code = 85 to the submit file")
 	}
 	return nil
@@ -101,7 +101,7 @@ func (h *htcondor) Requeue(_ context.Context, elsewhere bool) error {
 	switch {
 	case elsewhere:
 		return errors.New("a job cannot ask HTCondor for another machine: choose machines of one kind by its requirements")
-	case h.rules.ExitCode == 0:
+	case h.Rules.ExitCode == 0:
 		return ErrResubmit
 	}
 	return nil

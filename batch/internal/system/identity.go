@@ -1,12 +1,8 @@
 package system
 
 import (
-	"cmp"
-	"context"
 	"fmt"
 	"hash/crc32"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 )
@@ -19,6 +15,7 @@ const (
 	KindSlurm      Kind = "slurm"
 	KindPBS        Kind = "pbs"
 	KindGridEngine Kind = "gridengine"
+	KindLSF        Kind = "lsf"
 	KindOther      Kind = "other"
 )
 
@@ -35,10 +32,11 @@ type Identity struct {
 	Origin string `json:"origin,omitempty"`
 }
 
-func differ(a, b string) bool { return a != "" && b != "" && a != b }
+// Differ reports whether two values are known, and not the same.
+func Differ(a, b string) bool { return a != "" && b != "" && a != b }
 
 // OtherServer reports whether the two jobs are known to have different servers.
-func (id Identity) OtherServer(other Identity) bool { return differ(id.Server, other.Server) }
+func (id Identity) OtherServer(other Identity) bool { return Differ(id.Server, other.Server) }
 
 // Is reports whether j is the job that has recorded an identity under j's name, and was last in the given run.
 func (j *Job) Is(recorded Identity, run string) bool {
@@ -47,7 +45,7 @@ func (j *Job) Is(recorded Identity, run string) bool {
 		return !j.First && own.Origin == recorded.Origin
 	case run == "" || run == j.Run:
 		return true
-	case own.Kind == KindSlurm && differ(own.Origin, recorded.Origin):
+	case own.Kind == KindSlurm && Differ(own.Origin, recorded.Origin):
 		return false
 	case own.Submitted == "" || recorded.Submitted == "":
 		return !j.First
@@ -69,7 +67,7 @@ func (id Identity) Qualify(name string) string {
 var (
 	nameSuffix = regexp.MustCompile(`(\.at-[0-9a-f]{8})?(\.old-\d+)?$`)
 	slurmName  = regexp.MustCompile(`^slurm-(?:(.+)-)?(\d+(?:_\d+)?)$`)
-	pbsName    = regexp.MustCompile(`^job-(\d+)(?:_(\d+)_)?(\.[[:alpha:]].*)$`) // of 12.server and 12[3].server
+	pbsName    = regexp.MustCompile(`^job-(\d+)(_|_\d+_)?(\.[[:alpha:]].*)$`) // of 12.server, 12[].server and 12[3].server
 	gridName   = regexp.MustCompile(`^job-(\d+)(?:_\d+)?$`)
 )
 
@@ -84,7 +82,7 @@ func ParseName(name string) Identity {
 	}
 	if m := pbsName.FindStringSubmatch(name); m != nil {
 		if m[2] != "" {
-			m[1] += "[" + m[2] + "]"
+			m[1] += "[" + strings.Trim(m[2], "_") + "]"
 		}
 		return PBSIdentity(m[1] + m[3])
 	}
@@ -98,35 +96,4 @@ func ParseName(name string) Identity {
 func PBSIdentity(number string) Identity {
 	_, server, _ := strings.Cut(number, ".")
 	return Identity{Kind: KindPBS, Server: server, Number: number}
-}
-
-// lsfJobFile matches the name of LSB_JOBFILENAME, which begins with the time of submission and the job's number.
-var lsfJobFile = regexp.MustCompile(`^(\d{9,})\.\d+`)
-
-// identify sets Identity and First for a job outside of Slurm.
-func (d *described) identify(ctx context.Context, j *Job) {
-	j.Identity = Identity{Kind: KindOther}
-	switch number, spool := d.getenv("PBS_JOBID"), d.getenv("SGE_JOB_SPOOL_DIR"); {
-	case spool != "" && d.getenv("JOB_ID") != "":
-		j.Identity, j.First = gridServer(d.getenv), d.getenv("RESTARTED") == "0"
-		j.Identity.Number, j.Identity.Submitted = d.getenv("JOB_ID"), readAssignments(filepath.Join(spool, "config"))["submission_time"]
-	case number != "" && d.getenv("PBS_ENVIRONMENT") == "PBS_BATCH":
-		attrs, err := d.attributes(ctx, number)
-		j.Identity, j.First = PBSIdentity(number), cmp.Or(attrs["run_count"], attrs["start_count"]) == "1" // the latter is Torque's
-		j.Identity.Submitted, j.Unidentified = attrs["ctime"], err
-	default:
-		if m := lsfJobFile.FindStringSubmatch(filepath.Base(d.getenv("LSB_JOBFILENAME"))); m != nil {
-			j.Identity.Submitted = m[1]
-		}
-	}
-}
-
-// gridServer identifies the qmaster that Grid Engine's commands ask. The default root is that of Debian's wrappers.
-func gridServer(getenv func(string) string) Identity {
-	cell := filepath.Join(cmp.Or(getenv("SGE_ROOT"), "/var/lib/gridengine"), cmp.Or(getenv("SGE_CELL"), "default"))
-	id := Identity{Kind: KindGridEngine, Origin: cell + ":" + cmp.Or(getenv("SGE_QMASTER_PORT"), "6444")}
-	if master, err := os.ReadFile(filepath.Join(cell, "common/act_qmaster")); err == nil {
-		id.Server = strings.TrimSpace(string(master)) + ":" + id.Origin
-	}
-	return id
 }

@@ -17,14 +17,14 @@ import (
 
 // poller is a System that may enforce its limit of memory by polling.
 type poller interface {
-	// polledLimit returns that limit on this node. say gets a warning.
-	polledLimit(ctx context.Context, say func(string)) job.PolledLimit
+	// PolledLimit returns that limit on this node. say gets a warning.
+	PolledLimit(ctx context.Context, say func(string)) job.PolledLimit
 }
 
 // PolledLimit returns the job's limit of memory on this node, if s enforces it by polling.
 func PolledLimit(ctx context.Context, s System, say func(string)) job.PolledLimit {
 	if p, ok := s.(poller); ok {
-		return p.polledLimit(ctx, say)
+		return p.PolledLimit(ctx, say)
 	}
 	return job.PolledLimit{}
 }
@@ -38,8 +38,8 @@ var (
 	cpusOfNodes = regexp.MustCompile(`(?:^|,)([0-9]+)`) // in 4(x2),8
 )
 
-// polledLimit assumes that a site polls if it does not answer.
-func (s *Slurm) polledLimit(ctx context.Context, say func(string)) job.PolledLimit {
+// PolledLimit assumes that a site polls if it does not answer.
+func (s *Slurm) PolledLimit(ctx context.Context, say func(string)) job.PolledLimit {
 	config, err := s.Config(ctx)
 	if err == nil && !killsOverMemory.MatchString(config) {
 		return job.PolledLimit{}
@@ -49,7 +49,7 @@ func (s *Slurm) polledLimit(ctx context.Context, say func(string)) job.PolledLim
 	if m := virtualPercent.FindStringSubmatch(config); m != nil && l.Resident > 1 {
 		percent, _ := strconv.ParseInt(m[1], 10, 32)
 		l.Virtual = l.Resident / 100 * percent
-		warnOfAddressSpace(l, say)
+		WarnOfAddressSpace(l, say)
 	}
 	return l
 }
@@ -77,40 +77,9 @@ func stepLeader() int {
 	return all[max(0, at-1)]
 }
 
-// polledLimit takes mem and vmem for polled, as no job can see whether its site uses control groups instead.
-// They are the sums over all nodes.
-func (p *pbs) polledLimit(ctx context.Context, say func(string)) job.PolledLimit {
-	attrs, _ := p.attributes(ctx, p.id) // Outlook reports it
-	size := func(name string) int64 {
-		n, _ := job.ParseSize(strings.TrimSuffix(strings.ToUpper(attrs["Resource_List."+name]), "B")) // in powers of 1024
-		return n / int64(max(1, p.rules.Nodes))
-	}
-	l := job.PolledLimit{Resident: size("mem"), Virtual: size("vmem"), Root: p.rules.Leader}
-	warnOfAddressSpace(l, say)
-	return l
-}
-
-// polledLimit returns the limits in the shepherd's configuration. What counts as vmem differs between the variants
-// of Grid Engine. Source: queue_conf(5).
-func (g *gridEngine) polledLimit(context.Context, func(string)) job.PolledLimit {
-	least := func(names ...string) (bytes int64) {
-		for _, name := range names {
-			text := g.config[name]
-			if strings.ContainsAny(text, "kmgt") { // powers of 1000
-				text += "B"
-			}
-			if n, err := job.ParseSize(text); err == nil { // else INFINITY
-				bytes = min(cmp.Or(bytes, n), n)
-			}
-		}
-		return bytes
-	}
-	return job.PolledLimit{Resident: least("h_rss", "s_rss", "h_vmem", "s_vmem"), Virtual: least("h_vmem", "s_vmem"), Root: g.rules.Leader}
-}
-
-// warnOfAddressSpace tells the user if lam's own processes take much of a limit of virtual memory. The Go runtime
+// WarnOfAddressSpace tells the user if lam's own processes take much of a limit of virtual memory. The Go runtime
 // reserves that space, and never uses it.
-func warnOfAddressSpace(l job.PolledLimit, say func(string)) {
+func WarnOfAddressSpace(l job.PolledLimit, say func(string)) {
 	const processes = 2 // this one, and the init of the program's namespaces
 	if own, err := procfs.TreeUsage(os.Getpid()); err == nil && l.Virtual > 0 && processes*own.Virtual > l.Virtual/10 {
 		say(fmt.Sprintf("the job is limited to %s of virtual memory, and lam reserves at least %s of it: ask for that much more than the program needs",

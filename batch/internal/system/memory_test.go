@@ -24,14 +24,6 @@ func TestPolledLimit(t *testing.T) {
 			return config, nil
 		}}}
 	}
-	underPBS := func(attributes string) System {
-		return &pbs{detected: detected{described: &described{Client: &Client{
-			getenv: func(string) string { return "" },
-			run: func(context.Context, []string, string, ...string) (string, error) {
-				return "    job_state = R\n" + attributes, nil
-			},
-		}}}}
-	}
 	for name, c := range map[string]struct {
 		system System
 		want   job.PolledLimit
@@ -45,12 +37,6 @@ func TestPolledLimit(t *testing.T) {
 		"PSS and virtual": {
 			system: slurm("JobAcctGatherParams = UsePss,OverMemoryKill\nVSizeFactor = 150 percent\n", "MEM_PER_NODE=1000"),
 			want:   job.PolledLimit{Resident: 1000 * mb, Virtual: 1500 * mb, Proportional: true}, warns: true,
-		},
-		"PBS without a limit": {system: underPBS("")},
-		"PBS":                 {system: underPBS("    Resource_List.mem = 1gb\n    Resource_List.vmem = 2048mb\n"), want: job.PolledLimit{Resident: 1024 * mb, Virtual: 2048 * mb}, warns: true},
-		"Grid Engine": {
-			system: &gridEngine{config: map[string]string{"h_vmem": "2G", "s_vmem": "INFINITY", "h_rss": "1g"}},
-			want:   job.PolledLimit{Resident: 1e9, Virtual: 2048 * mb},
 		},
 	} {
 		warned := false

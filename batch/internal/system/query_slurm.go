@@ -85,7 +85,7 @@ func (c *Client) cluster(ctx context.Context, name string) *slurmCluster {
 		s.options = []string{"--clusters=" + name}
 	}
 	config, err := c.Control(ctx, append(slices.Clip(s.options), "show", "config")...)
-	if s.name, s.server = FileName(setting(config, "ClusterName")), slurmServer(config); s.name == "" || differ(s.name, name) {
+	if s.name, s.server = FileName(setting(config, "ClusterName")), slurmServer(config); s.name == "" || Differ(s.name, name) {
 		s.err = cmp.Or(err, errors.New("scontrol does not name the job's cluster"))
 	}
 	c.clusters[name] = s
@@ -124,7 +124,7 @@ func (c *Client) querySlurm(ctx context.Context, id Identity) (Status, error) {
 		return Status{}, err
 	}
 	if id.Server != "" && id.Server != here.Server {
-		return Status{}, otherServer(id, cmp.Or(here.Server, "unknown"))
+		return Status{}, OtherServerError(id, cmp.Or(here.Server, "unknown"))
 	}
 	if len(members) == 0 {
 		members = []string{id.Cluster}

@@ -10,6 +10,10 @@ import (
 	"strings"
 )
 
+// SlurmNotice is a pattern for the beginning of what Slurm writes into a job's log. Newer versions begin the lines of
+// slurmstepd with the time.
+const SlurmNotice = `srun: |slurmstepd\S*: |\[[\d-]+T[\d:.]+\] error: (?:\*\*\* (?:JOB|STEP) |Detected \d+ oom)`
+
 // clientVariables are what it takes to find Slurm's commands, and for those to find the cluster.
 func clientVariables() []string {
 	return []string{"PATH", "LD_LIBRARY_PATH", "SLURM_CONF", "SLURM_CONF_SERVER"}

@@ -31,29 +31,40 @@ type Settings struct {
 	Grace time.Duration
 	// SignalsGiven and GraceGiven keep Detect from replacing these by what the batch system does.
 	SignalsGiven, GraceGiven bool
+	// ExitZero has a run that has submitted its successor end with 0.
+	ExitZero bool
+	// Say prints a warning. It may be nil.
+	Say func(text string)
 }
 
-// described is a job of the batch system that Settings describe.
-type described struct {
+// Described is a job of the batch system that Settings describe.
+type Described struct {
 	*Client
-	s       Settings
-	session string // names the run
-	began   time.Time
+	Settings Settings
+	RunName  string // as Job.Run
+	began    time.Time
+}
+
+// Warn prints a warning into the job's log.
+func (d *Described) Warn(format string, args ...any) {
+	if d.Settings.Say != nil {
+		d.Settings.Say(fmt.Sprintf(format, args...))
+	}
 }
 
 // describe returns the job of the batch system that s describes, or of none. Its
 // number is found in the variables that the usual systems set.
 //
 // Expected errors: a TimeLeft that is neither a time nor a command.
-func describe(s Settings, getenv func(string) string) (*described, error) {
-	if _, err := clock(s.TimeLeft); err != nil && !strings.ContainsAny(s.TimeLeft, " /$") && s.TimeLeft != "" {
+func describe(s Settings, getenv func(string) string, schedulers ...Scheduler) (*Described, error) {
+	if _, err := ParseClock(s.TimeLeft); err != nil && !strings.ContainsAny(s.TimeLeft, " /$") && s.TimeLeft != "" {
 		return nil, fmt.Errorf("time left: %w (a command has a space or a slash)", err)
 	}
 	session, err := sessionName()
 	if err != nil {
 		return nil, err
 	}
-	return &described{Client: NewClient(getenv), s: s, session: session, began: time.Now()}, nil
+	return &Described{Client: NewClient(getenv, schedulers...), Settings: s, RunName: session, began: time.Now()}, nil
 }
 
 // JobVariable names the job whose programs a new job goes on with, by its ID.
@@ -73,7 +84,7 @@ func Continues(getenv func(string) string) bool {
 }
 
 // JobVariables have the number of a job, and of its task in an array: PBS, LSF,
-// Grid Engine, OAR.
+// Grid Engine, OAR, Cobalt.
 func JobVariables() [][2]string {
 	return [][2]string{
 		{JobVariable, ""},
@@ -81,21 +92,26 @@ func JobVariables() [][2]string {
 		{"LSB_JOBID", "LSB_JOBINDEX"},
 		{"JOB_ID", "SGE_TASK_ID"},
 		{"OAR_JOB_ID", ""},
+		{"COBALT_JOBID", ""},
 	}
 }
 
 // Job implements System. Batch systems begin a session for each run of a job's
 // script, which names the run.
-func (d *described) Job(ctx context.Context) (Job, error) {
+func (d *Described) Job(ctx context.Context) (Job, error) {
 	j := d.unidentifiedJob()
 	if j.Identity.Kind = KindOther; j.ID != "" && !j.Named { // else the next run may be a job that nobody records
-		d.identify(ctx, &j)
+		for _, s := range d.schedulers {
+			if s.Identify(ctx, d.Client, &j) {
+				break
+			}
+		}
 	}
 	return j, nil
 }
 
-func (d *described) unidentifiedJob() Job {
-	j := Job{Run: d.session, Named: d.getenv(JobVariable) != ""}
+func (d *Described) unidentifiedJob() Job {
+	j := Job{Run: d.RunName, Named: d.getenv(JobVariable) != ""}
 	if sid, err := unix.Getsid(0); err == nil { // the script's shell, if it lives
 		j.Outputs = outputsOf(sid)
 	}
@@ -133,36 +149,36 @@ func outputsOf(pid int) (out []Output) {
 }
 
 // Home implements System.
-func (d *described) Home() string { return d.getenv("PBS_O_WORKDIR") }
+func (d *Described) Home() string { return d.getenv("PBS_O_WORKDIR") }
 
 // Prepare implements System.
-func (d *described) Prepare(context.Context) error { return nil }
+func (d *Described) Prepare(context.Context) error { return nil }
 
 // Outlook implements System.
-func (d *described) Outlook(ctx context.Context) (Outlook, error) {
-	o := Outlook{Left: Unlimited, Grace: d.s.Grace}
-	if d.s.TimeLeft == "" {
+func (d *Described) Outlook(ctx context.Context) (Outlook, error) {
+	o := Outlook{Left: Unlimited, Grace: d.Settings.Grace}
+	if d.Settings.TimeLeft == "" {
 		return o, nil
 	}
-	if whole, err := clock(d.s.TimeLeft); err == nil {
+	if whole, err := ParseClock(d.Settings.TimeLeft); err == nil {
 		o.Left = whole - time.Since(d.began)
 		return o, nil
 	}
 	if d.unidentifiedJob().ID == "" {
 		return o, nil // the command may come from a site's settings, which are for jobs
 	}
-	text, err := d.run(ctx, nil, "/bin/sh", "-c", d.s.TimeLeft)
+	text, err := d.run(ctx, nil, "/bin/sh", "-c", d.Settings.TimeLeft)
 	if err != nil {
 		return o, err
 	}
-	if o.Left, err = clock(strings.TrimSpace(text)); err != nil {
-		return o, fmt.Errorf("%s: %w", d.s.TimeLeft, err)
+	if o.Left, err = ParseClock(strings.TrimSpace(text)); err != nil {
+		return o, fmt.Errorf("%s: %w", d.Settings.TimeLeft, err)
 	}
 	return o, nil
 }
 
 // Warns implements System.
-func (d *described) Warns(s unix.Signal) bool { return slices.Contains(d.s.Signals, s) }
+func (d *Described) Warns(s unix.Signal) bool { return slices.Contains(d.Settings.Signals, s) }
 
 // ErrNoRequeue says that no command is known that has the job run again.
 var ErrNoRequeue = errors.New("nobody told how the job is run again (--requeue): if the batch system does not do so by itself, submit it again")
@@ -171,21 +187,21 @@ var ErrNoRequeue = errors.New("nobody told how the job is run again (--requeue):
 var ErrNoJob = errors.New("the same command goes on from there")
 
 // Requeue implements System.
-func (d *described) Requeue(ctx context.Context, _ bool) error {
+func (d *Described) Requeue(ctx context.Context, _ bool) error {
 	if d.unidentifiedJob().ID == "" {
 		return ErrNoJob
 	}
-	if d.s.Requeue == "" {
+	if d.Settings.Requeue == "" {
 		return ErrNoRequeue
 	}
-	_, err := d.run(ctx, nil, "/bin/sh", "-c", d.s.Requeue)
+	_, err := d.run(ctx, nil, "/bin/sh", "-c", d.Settings.Requeue)
 	return err
 }
 
-// clock reads [[HOURS:]MINUTES:]SECONDS, or a duration such as 90m or 1-12:00:00.
+// ParseClock reads [[HOURS:]MINUTES:]SECONDS, or a duration such as 90m or 1-12:00:00.
 //
 // Expected errors: one that quotes anything else.
-func clock(text string) (time.Duration, error) {
+func ParseClock(text string) (time.Duration, error) {
 	if d, err := usertext.ParseDuration(text); err == nil && d >= 0 {
 		return d, nil
 	}
@@ -208,16 +224,21 @@ func sessionName() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("session: %w", err)
 	}
+	return ProcessName(sid)
+}
+
+// ProcessName is sessionName for the process with which a run has begun.
+func ProcessName(pid int) (string, error) {
 	boot, err := procfs.BootID()
 	if err != nil {
 		return "", err
 	}
 	// The leader may have ended; then its number stays taken as long as we are here.
 	start := ""
-	if st, err := procfs.ReadStat(sid); err == nil {
+	if st, err := procfs.ReadStat(pid); err == nil {
 		start = strconv.FormatUint(st.StartTicks, 10)
 	}
-	return fmt.Sprintf("%s %d %s", boot, sid, start), nil
+	return fmt.Sprintf("%s %d %s", boot, pid, start), nil
 }
 
 var notInNames = regexp.MustCompile(`[^A-Za-z0-9._-]+`)

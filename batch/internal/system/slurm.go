@@ -33,8 +33,8 @@ type Slurm struct {
 
 // NewSlurm returns the job of Slurm that the environment names; ok is false
 // outside of one.
-func NewSlurm(getenv func(string) string) (_ *Slurm, ok bool) {
-	return &Slurm{Client: NewClient(getenv)}, getenv("SLURM_JOB_ID") != ""
+func NewSlurm(getenv func(string) string, others ...Scheduler) (_ *Slurm, ok bool) {
+	return &Slurm{Client: NewClient(getenv, others...)}, getenv("SLURM_JOB_ID") != ""
 }
 
 // asker runs a command of the batch system and returns what it prints. A nil env is
@@ -42,13 +42,18 @@ func NewSlurm(getenv func(string) string) (_ *Slurm, ok bool) {
 type asker func(ctx context.Context, env []string, name string, args ...string) (string, error)
 
 func ask(ctx context.Context, env []string, name string, args ...string) (string, error) {
+	if filepath.Base(name) == "scontrol" { // an update can write slurm_job_ID_resize.sh into the working directory
+		return RunIn(ctx, "/proc", env, name, args...)
+	}
+	return RunIn(ctx, "", env, name, args...)
+}
+
+// RunIn is Client.Run in a directory.
+func RunIn(ctx context.Context, dir string, env []string, name string, args ...string) (string, error) {
 	ctx, cancel := wait.WithTimeout(ctx, AskLimit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Env, cmd.WaitDelay = env, time.Second
-	if filepath.Base(name) == "scontrol" { // an update can write slurm_job_ID_resize.sh into the working directory
-		cmd.Dir = "/proc"
-	}
+	cmd.Dir, cmd.Env, cmd.WaitDelay = dir, env, time.Second
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a shell's commands end with it
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	out, err := cmd.Output()
@@ -160,7 +165,7 @@ func (s *Slurm) record(ctx context.Context) (map[string]string, error) {
 	}
 	r := jobRecord(text, s.getenv("SLURM_JOB_NAME"))
 	// A sibling in a federation shows a requeue as a cancellation. Only the origin counts it.
-	if origin := r["FedOrigin"]; differ(origin, s.getenv("SLURM_CLUSTER_NAME")) && r["JobState"] != "RUNNING" {
+	if origin := r["FedOrigin"]; Differ(origin, s.getenv("SLURM_CLUSTER_NAME")) && r["JobState"] != "RUNNING" {
 		if text, err = s.Control(ctx, append([]string{"--clusters=" + origin}, showJob(s.ID())...)...); err != nil {
 			return nil, err
 		}
@@ -340,11 +345,11 @@ func (s *Slurm) Requeue(ctx context.Context, elsewhere bool) error {
 	if o, err := s.Outlook(ctx); err == nil && o.Fate == Cancelled { // Slurm would run it again
 		return ErrCancelled
 	} else if err == nil && o.Fate == Returning {
-		return s.settle(ctx, id, elsewhere)
+		return s.settle(ctx, elsewhere)
 	}
 	_, err := s.Control(ctx, "requeue", id)
 	if err == nil || s.returns(ctx) {
-		return s.settle(ctx, id, elsewhere)
+		return s.settle(ctx, elsewhere)
 	}
 	if r, _ := s.record(ctx); r["Requeue"] == "0" {
 		return fmt.Errorf("%w: %w", ErrRequeueDisabled, err)
@@ -371,12 +376,12 @@ func (s *Slurm) Cancel(ctx context.Context) error {
 // Slurm lets a job that is run again wait until all credentials of its last run have
 // expired, two minutes as a rule; the nodes refuse only credentials from before the end of that run, which is
 // KillWait away at most.
-func (s *Slurm) settle(ctx context.Context, id string, elsewhere bool) error {
+func (s *Slurm) settle(ctx context.Context, elsewhere bool) error {
 	const spare = 5 // seconds
-	s.requestNodeCount(ctx, id)
+	s.requestNodeCount(ctx)
 	if !s.wouldSkipProlog(ctx) {
 		start := fmt.Sprintf("StartTime=now+%d", int(s.grace.Seconds())+spare)
-		_, _ = s.Control(ctx, "update", "JobId="+id, start) //nolint:errcheck // else it waits longer
+		_ = s.update(ctx, start) // else it waits longer
 	}
 	node := s.getenv("SLURMD_NODENAME")
 	if !elsewhere || node == "" {
@@ -389,7 +394,18 @@ func (s *Slurm) settle(ctx context.Context, id string, elsewhere bool) error {
 	if known := r["ExcNodeList"]; known != "" && known != "(null)" {
 		node = known + "," + node
 	}
-	_, err = s.Control(ctx, "update", "JobId="+id, "ExcNodeList="+node)
+	return s.update(ctx, "ExcNodeList="+node)
+}
+
+// update changes the job. After a requeue, the signals that end this run may reach scontrol, which is then called again.
+func (s *Slurm) update(ctx context.Context, setting string) (err error) {
+	const attempts = 3
+	for range attempts {
+		_, err = s.Control(ctx, "update", "JobId="+s.ID(), setting)
+		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.Exited() {
+			break
+		}
+	}
 	return err
 }
 

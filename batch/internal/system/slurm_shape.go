@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -19,26 +20,46 @@ func (s *Slurm) KeepShape(first Shape) { s.first = first }
 
 // requestNodeCount keeps Slurm from spreading a requeued job, as the processes of a node stay together. Fewer
 // nodes can share the work, so a range stays until Slurm has exceeded the first count.
-func (s *Slurm) requestNodeCount(ctx context.Context, id string) {
+func (s *Slurm) requestNodeCount(ctx context.Context) {
 	if n := s.first.Nodes; n == 1 || n > 0 && s.Shape().Nodes > n {
-		_, _ = s.Control(ctx, "update", "JobId="+id, fmt.Sprintf("NumNodes=%d-%d", n, n)) // else the next run makes do
+		_ = s.update(ctx, fmt.Sprintf("NumNodes=%d-%d", n, n)) // else the next run makes do
 	}
 }
 
 var (
-	activeFeatures   = regexp.MustCompile(`(?m)^ *ActiveFeatures=(\w\S*)`)
-	simpleConstraint = regexp.MustCompile(`(?m)^ *Features=(\(null\)|[\w.&|-]+) `)
+	nodeFeatures     = regexp.MustCompile(`(?ms)^NodeName=(\S+).*?ActiveFeatures=(\S*)`)
+	simpleConstraint = regexp.MustCompile(`(?m)^ *Features=(\(null\)|[\w.&|()-]+) `)
 )
 
-// RequestFeatures has a requeued job ask for the features of its first node, by which sites name kinds of
-// processor. They imply a constraint that the job has, unless that counts nodes.
+// RequestFeatures has a job that is requeued for lack of a processor ask for one more feature of its first node, as
+// sites name kinds of processor so. That is the most common one which this node lacks: others may name a rack.
 func (s *Slurm) RequestFeatures(ctx context.Context) {
-	if s.first.First == "" {
-		return
+	nodes, _ := s.Control(ctx, "show", "node") // without an answer nothing matches
+	features, count := map[string][]string{}, map[string]int{}
+	for _, m := range nodeFeatures.FindAllStringSubmatch(nodes, -1) {
+		features[m[1]] = strings.Split(m[2], ",")
+		for _, name := range features[m[1]] {
+			count[name]++
+		}
 	}
-	node, _ := s.Control(ctx, "show", "node", s.first.First) // without an answer nothing matches
+	best, most := "", max(1, len(features)/rarestShare)
+	for _, name := range features[s.first.First] {
+		if name != "(null)" && name != "" && count[name] > most && !slices.Contains(features[s.getenv("SLURMD_NODENAME")], name) {
+			best, most = name, count[name]
+		}
+	}
 	record, _ := s.Control(ctx, "show", "job", s.ID())
-	if m := activeFeatures.FindStringSubmatch(node); m != nil && simpleConstraint.MatchString(record) {
-		_, _ = s.Control(ctx, "update", "JobId="+s.ID(), "Features="+strings.ReplaceAll(m[1], ",", "&")) // else nodes are tried in turn
+	m := simpleConstraint.FindStringSubmatch(record)
+	switch {
+	case best == "" || m == nil: // a constraint that counts nodes stays as it is
+		return
+	case strings.Contains(m[1], "|") && !strings.HasPrefix(m[1], "("):
+		best = "(" + m[1] + ")&" + best
+	case m[1] != "(null)":
+		best = m[1] + "&" + best
 	}
+	_ = s.update(ctx, "Features="+best) // else nodes are tried in turn
 }
+
+// rarestShare excludes a feature that only one node has, or one in so many: the job could wait long for those.
+const rarestShare = 20

@@ -2,6 +2,7 @@ package system
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -9,31 +10,51 @@ import (
 	"github.com/lampause/lampause/internal/check/formattest"
 )
 
+// The job began on n1, and this run is on n2.
 func TestNextRunKeepsTheShape(t *testing.T) {
+	const mixed = "rome,rack1,ib milan,rack2,ib rome,rack3,ib rome,rack1"
 	for _, c := range []struct {
-		first                 int
-		now, constraint, want string
+		first                           int
+		now, features, constraint, want string
 	}{
-		{1, "1", "(null)", "NumNodes=1-1 Features=rome&ib"},
-		{2, "2", "rome|milan", "Features=rome&ib"},
-		{2, "1", "[gpu*1&cpu*1]", ""},
-		{2, "3", "[gpu*1&cpu*1]", "NumNodes=2-2"},
+		{1, "1", mixed, "(null)", "NumNodes=1-1 Features=rome"},
+		{2, "2", mixed, "ib", "Features=ib&rome"},
+		{2, "2", mixed, "rome|milan", "Features=(rome|milan)&rome"},
+		{2, "2", "zen3,rack1 zen3,rack2 zen3,rack3", "(null)", ""},
+		{2, "2", "(null) milan (null)", "(null)", ""},
+		{2, "1", mixed, "[gpu*1&cpu*1]", ""},
+		{2, "3", mixed, "[gpu*1&cpu*1]", "NumNodes=2-2"},
 	} {
 		var updates []string
 		s, _ := NewSlurm(func(key string) string {
-			return map[string]string{"SLURM_JOB_ID": "7", "SLURM_JOB_NUM_NODES": c.now}[key]
+			return map[string]string{"SLURM_JOB_ID": "7", "SLURM_JOB_NUM_NODES": c.now, "SLURMD_NODENAME": "n2"}[key]
 		})
+		nodes := ""
+		for i, features := range strings.Fields(c.features) {
+			nodes += fmt.Sprintf("NodeName=n%d Arch=x86_64\n   ActiveFeatures=%s\n\n", i+1, features)
+		}
 		s.run = func(_ context.Context, _ []string, _ string, args ...string) (string, error) {
 			if args[0] == "update" {
 				updates = append(updates, args[2])
 			}
-			return map[string]string{"n1": "NodeName=n1\n   ActiveFeatures=rome,ib\n", "7": "JobId=7\n   Features=" + c.constraint + " DelayBoot=0\n"}[args[2]], nil
+			return map[string]string{"node": nodes, "job": "JobId=7\n   Features=" + c.constraint + " DelayBoot=0\n"}[args[1]], nil
 		}
 		s.KeepShape(Shape{Nodes: c.first, First: "n1"})
-		s.requestNodeCount(t.Context(), "7")
+		s.requestNodeCount(t.Context())
 		if s.RequestFeatures(t.Context()); strings.Join(updates, " ") != c.want {
 			t.Errorf("%+v: %v", c, updates)
 		}
+	}
+}
+
+// The signals of a requeue reach the scontrol that follows it.
+func TestUpdateOutlastsSignals(t *testing.T) {
+	bin := t.TempDir()
+	formattest.Must(t, os.WriteFile(bin+"/scontrol", []byte("#!/bin/sh\nmkdir "+bin+"/once && kill $$\necho \"$3\" >"+bin+"/called\n"), 0o755))
+	s, _ := NewSlurm(func(name string) string { return map[string]string{"PATH": bin}[name] })
+	err := s.update(t.Context(), "StartTime=now")
+	if called, _ := os.ReadFile(bin + "/called"); err != nil || string(called) != "StartTime=now\n" {
+		t.Errorf("%q, %v", called, err)
 	}
 }
 
@@ -61,7 +82,7 @@ func TestScontrolLeavesNoFiles(t *testing.T) {
 	}
 	s, _ := NewSlurm(func(name string) string { return map[string]string{"PATH": bin}[name] })
 	s.KeepShape(Shape{Nodes: 1})
-	s.requestNodeCount(t.Context(), "7")
+	s.requestNodeCount(t.Context())
 	called, _ := os.ReadFile(bin + "/called")
 	if left, err := os.ReadDir(work); err != nil || len(left) > 0 || !strings.Contains(string(called), "NumNodes=1-1") {
 		t.Errorf("scontrol %s left %v, %v", called, left, err)

@@ -150,12 +150,12 @@ func TestDescribe(t *testing.T) {
 		t.Error(err)
 	}
 	for text, want := range map[string]time.Duration{"90": 90 * time.Second, "2:00": 2 * time.Minute, "1:00:00": time.Hour, "90m": 90 * time.Minute} {
-		if got, err := clock(text); err != nil || got != want {
+		if got, err := ParseClock(text); err != nil || got != want {
 			t.Errorf("%q: %v %v", text, got, err)
 		}
 	}
 	for _, text := range []string{"", "soon", "-5", "1:2:3:4"} {
-		if got, err := clock(text); err == nil {
+		if got, err := ParseClock(text); err == nil {
 			t.Errorf("%q: %v", text, got)
 		}
 	}

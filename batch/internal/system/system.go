@@ -42,11 +42,11 @@ type Job struct {
 	Chained    bool              // an Heir that works under ID even if all programs there have ended
 	Successor  bool              // submitted by the run before
 	Sweeps     bool              // like First, but only for removing what other jobs have left
-	outputKeys map[string]string // for Outputs whose paths differ from run to run
+	OutputKeys map[string]string // for Outputs whose paths differ from run to run
 }
 
 // OutputKey returns the name under which the ledger knows an output.
-func (j *Job) OutputKey(path string) string { return cmp.Or(j.outputKeys[path], path) }
+func (j *Job) OutputKey(path string) string { return cmp.Or(j.OutputKeys[path], path) }
 
 // Output is a file that a batch script writes to.
 type Output struct {
@@ -176,4 +176,15 @@ func (j *Job) Names(path string) bool {
 		found, _ := regexp.MatchString(`(^|[^[:alnum:]]|\.[oe]|[jJ]ob)0*`+tag+`(\D|$)`, filepath.Base(path))
 		return found
 	})
+}
+
+// Once calls submit unless this run of j has a successor already, and records the job that it returns:
+// the zero Identity for a requeue.
+type Once func(ctx context.Context, j Job, submit func(ledger string) (Identity, error)) error
+
+// ShareSuccessor has concurrent calls of lam in one script share the job that continues theirs, where s submits one.
+func ShareSuccessor(s System, once Once) {
+	if submits, ok := s.(interface{ ShareSuccessor(Once) }); ok {
+		submits.ShareSuccessor(once)
+	}
 }

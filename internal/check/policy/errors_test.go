@@ -23,7 +23,8 @@ func TestTextsDecideNothing(t *testing.T) {
 		"scheduler/departures.go stay":                     once,
 		"scheduler/step_jobs.go silence":                   once,
 		"batch/internal/system/query_slurm.go slurmStates": "scontrol has one exit status for all its errors",
-		"batch/internal/system/query.go pbsForgot":         "the exit status of qstat is not documented",
+		"batch/internal/system/pbs/pbs.go isForgotten":     "the exit status of qstat is not documented",
+		"batch/internal/system/lsf/lsf.go isForgotten":     "bjobs has one exit status for all its errors",
 		"internal/cmdline/errors.go FlagError":             "rewords what the parser of flags says",
 		"lamd/hosts/examine.go finding":                    "prints the cure on a line of its own",
 	})

@@ -103,7 +103,7 @@ func layers() []struct {
 		{"internal/usertext/nearest", nil, "a leaf"},
 		{"internal/host/version", nil, "a leaf"},
 		{"internal/host/statefile", []string{"job"}, "a leaf"},
-		{"internal/aside", []string{"job", "internal/host/statefile", "internal/kernel/filesys"}, "what a rollback discards"},
+		{"internal/aside", []string{"job", "internal/mask", "internal/host/statefile", "internal/kernel/filesys"}, "what a rollback discards"},
 		{"internal/trust", []string{"job", "internal/host/statefile"}, "who belongs to a cluster"},
 		{"internal/rankenv", []string{"job", "internal/mpilib", "internal/kernel/arch", "internal/host/companion", "internal/host/statefile"}, "a leaf"},
 		{"internal/mpilib", []string{"internal/kernel/arch"}, "a leaf"},
@@ -117,10 +117,14 @@ func layers() []struct {
 			"internal/fileid", "internal/state/identity", "internal/scratchdir", "internal/state/bulk", "internal/proc", "internal/unmapped", "internal/mask",
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/netcall", "internal/netnames", "internal/remote", "internal/pid1", "internal/host/statefile", "internal/state/fdkind", "internal/stream",
 		}, "what a cluster and a single program do alike"},
+		{"batch/internal/nodes", []string{
+			"internal/cost", "internal/aside", "internal/kernel/filesys", "batch/internal/carry", "job", "image", "journal", "mpirun", "lamd/hosts", "lamd/local", "internal/apierror", "internal/control",
+			"internal/engine/undo", "internal/mask", "internal/host/version", "internal/hostfile", "internal/paths",
+		}, "a cluster in an allocation; knows no flags and no batch system"},
 		{"batch/internal/slurm", []string{
-			"internal/usertext", "internal/cost", "internal/aside", "internal/kernel/filesys", "batch/internal/carry", "job", "image", "journal", "mpirun", "lamd/hosts", "lamd/local", "internal/apierror", "internal/control",
-			"internal/engine/undo", "internal/mask", "internal/host/version", "internal/hostfile", "internal/mpilib", "internal/paths", "batch/internal/step", "internal/rankenv",
-		}, "steps and clusters in an allocation; knows no flags"},
+			"internal/usertext", "batch/internal/carry", "batch/internal/nodes", "job", "image", "mpirun", "lamd/hosts", "internal/control",
+			"internal/hostfile", "internal/mpilib", "internal/paths", "batch/internal/step", "internal/rankenv",
+		}, "steps and clusters under Slurm; knows no flags"},
 		{"batch/internal/solo", []string{
 			"internal/fileid", "internal/cpus", "internal/engine", "internal/mask", "internal/scratchdir", "internal/state/scratch",
 			"job", "image", "journal", "migrate", "pause", "process", "internal/apierror", "batch/internal/carry", "internal/kernel",

@@ -16,6 +16,7 @@ type Version string
 const (
 	Installed Version = "installed" // the distribution's: 22.05 on Debian 12
 	Slurm24   Version = "24.11"     // unpacked from the packages of Debian 13
+	Slurm26   Version = "26.05"     // likewise, of Debian's unstable
 )
 
 // defaultVersion is the version of tests that name none.
@@ -33,11 +34,12 @@ func (c *Cluster) install() string {
 	if c.version == Installed {
 		return ""
 	}
-	if c.version != Slurm24 {
-		c.t.Fatalf("no Slurm %q: choose %s or %s", c.version, Installed, Slurm24)
+	release := map[Version]software.Release{Slurm24: software.Debian13, Slurm26: software.Unstable}[c.version]
+	if release == "" {
+		c.t.Fatalf("no Slurm %q: choose %s, %s or %s", c.version, Installed, Slurm24, Slurm26)
 	}
 	const programs = "usr/sbin/slurm* usr/bin/sacct* usr/bin/salloc usr/bin/sbatch usr/bin/sbcast usr/bin/scancel usr/bin/scontrol usr/bin/sinfo usr/bin/squeue usr/bin/srun"
-	root := software.Debian13.Programs(c.t, programs, "slurmd", "slurmctld", "slurmdbd", "slurm-client")
+	root := release.Programs(c.t, programs, "slurmd", "slurmctld", "slurmdbd", "slurm-client")
 	find := func(pattern string) []string {
 		paths, err := filepath.Glob(filepath.Join(root, pattern))
 		if len(paths) == 0 {

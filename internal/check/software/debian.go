@@ -19,6 +19,7 @@ const (
 	Debian11 Release = "bullseye"
 	Debian12 Release = "bookworm"
 	Debian13 Release = "trixie"
+	Unstable Release = "sid"
 )
 
 const archiveKeyring = "/usr/share/keyrings/debian-archive-keyring.gpg"

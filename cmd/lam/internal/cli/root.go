@@ -61,7 +61,7 @@ func newRoot(a *App) *cobra.Command {
 	}
 	b := batch.Product{}.Commands(&a.Invocation)
 	// The order decides between equally good suggestions for an unknown command.
-	group("that run a program", b.Sbatch, b.Protect, newRun(a), b.Srun, b.Batch, b.Proc)
+	group("that run a program", b.Sbatch, b.Qsub, b.Bsub, b.Protect, newRun(a), b.Srun, b.Batch, b.Proc)
 	group("that show jobs", newJobs(a), newJob(a), newAttach(a), newEvents(a), newWeb(a), newAside(a))
 	group("that control a job", newCheckpoint(a), newRestart(a), newSuspend(a), newResume(a), newVacate(a), newKill(a), b.Clean)
 	group("for a cluster", newBoot(a), newHalt(a), newNodes(a), newSpares(a), newGrow(a), newShrink(a), newDrain(a))

@@ -1,4 +1,4 @@
-package slurm
+package nodes
 
 import (
 	"crypto/rand"
@@ -52,18 +52,18 @@ func (s storage) direct() bool {
 
 // commonDir makes the directory in step to which the nodes write their images in this run. It returns "" if they
 // use their state directories. The name is new in each run, so a node of an earlier one cannot write there.
-func (n *OnNodes) commonDir(step string, resumes bool) string {
+func (n *Engine) commonDir(step string, resumes bool) string {
 	dir := filepath.Join(step, ledger.NodesPrefix+rand.Text()[:8])
 	if os.Mkdir(dir, 0o700) != nil { // the first checkpoint reports why
 		return ""
 	}
-	env := n.a.Env.Get
+	env := n.Env.Get
 	s := storage{
-		nodes: int64(max(1, len(n.placed.hosts)-n.placed.spares)), local: roomAt(n.On.StateDir), shared: roomAt(dir), links: takesLinks(dir), resumes: resumes,
-		often: n.placed.spares > 0 || env("LAM_NO_SPARE") != "" || env("LAM_CKPT_INTERVAL") != "",
+		nodes: int64(max(1, len(n.On.Hosts)-n.On.Spares)), local: roomAt(n.On.StateDir), shared: roomAt(dir), links: takesLinks(dir), resumes: resumes,
+		often: n.On.Spares > 0 || env("LAM_NO_SPARE") != "" || env("LAM_CKPT_INTERVAL") != "",
 	}
 	_, state, _ := filesys.Nearest(n.On.StateDir) // after an error it has no room either
-	s.kind, s.memory = state.Kind, n.a.system().NodeMemory()
+	s.kind, s.memory = state.Kind, n.Allocation.NodeMemory()
 	if host := new(unix.Sysinfo_t); s.memory == 0 && unix.Sysinfo(host) == nil {
 		s.memory = int64(host.Totalram) * int64(host.Unit) //nolint:gosec // far below the limit
 	}

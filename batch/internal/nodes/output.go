@@ -1,4 +1,4 @@
-package slurm
+package nodes
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/lampause/lampause/batch/internal/streams"
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/journal"
 )
@@ -115,7 +116,7 @@ func (o *outputFile) emit(n int) error {
 
 // followCut forgets the parts that a rollback to an offset has cut off, with lines that the job had added by name.
 func (o *outputFile) followCut(offset int64) {
-	for _, named := range []journal.Log{o.log, {Files: o.log.Files, Path: pathOf(o.file)}} { // it may have been renamed
+	for _, named := range []journal.Log{o.log, {Files: o.log.Files, Path: PathOf(o.file)}} { // it may have been renamed
 		length, claim := named.LastCut()
 		if claim == "" || slices.Contains(o.cuts, claim) {
 			continue
@@ -173,7 +174,7 @@ func (o *outputFile) cut(r *os.File, offset int64) error {
 	o.unfinished = before[bytes.LastIndexByte(before, '\n')+1:]
 	o.written = offset - int64(len(o.unfinished))
 	p.size, o.parts = o.written-p.offset, o.parts[:i+1]
-	change := aside.Change{Path: pathOf(o.file), Writer: aside.Job, Do: func() error { return o.file.Truncate(p.at + p.size) }}
+	change := aside.Change{Path: PathOf(o.file), Writer: aside.Job, Do: func() error { return o.file.Truncate(p.at + p.size) }}
 	if _, err := new(aside.Store).Apply(change); err != nil {
 		return err
 	}
@@ -184,7 +185,7 @@ func (o *outputFile) cut(r *os.File, offset int64) error {
 	return err
 }
 
-var onlyMessages = regexp.MustCompile(`^((lam|lampause|srun|slurmstepd\S*): .*\n(  .*\n)*)*$`)
+var onlyMessages = regexp.MustCompile(`^((lam: |lampause: |` + system.SlurmNotice + `).*\n(  .*\n)*)*$`)
 
 // messagesAfter returns what others have written after part i, if that is messages of lam and Slurm only.
 func (o *outputFile) messagesAfter(r *os.File, i int) (text []byte, ok bool) {
@@ -237,5 +238,5 @@ func (o *outputFile) finish() error {
 	if err := o.emit(len(o.unfinished)); err != nil || !o.differs {
 		return err
 	}
-	return fmt.Errorf("%s could not be rolled back exactly, as it is also written by name: give each job its own output file, and write to it through standard output", pathOf(o.file))
+	return fmt.Errorf("%s could not be rolled back exactly, as it is also written by name: give each job its own output file, and write to it through standard output", PathOf(o.file))
 }

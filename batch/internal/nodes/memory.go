@@ -1,4 +1,4 @@
-package slurm
+package nodes
 
 import (
 	"encoding/json"
@@ -6,7 +6,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// What a daemon cannot see of its job's memory, in bytes: the batch step, which has one srun for each node.
+// What a daemon cannot see of its job's memory, in bytes: the script's own process, and the command that has started each node.
 const (
 	batchStepMemory = 48 << 20
 	srunMemory      = 8 << 20

@@ -1,4 +1,4 @@
-package slurm
+package nodes
 
 import (
 	"cmp"
@@ -25,7 +25,7 @@ import (
 // nodesProgram is a job on a cluster that ends with it.
 type nodesProgram struct {
 	cluster *hosts.Held
-	common  string // see OnNodes.commonDir
+	common  string // see Engine.commonDir
 	client  *control.Client
 	signals chan os.Signal
 	begun   atomic.Pointer[mpirun.Watched] // nil before its output is read
@@ -34,8 +34,8 @@ type nodesProgram struct {
 	costs   costs
 
 	script       bool
-	files        map[int]*outputFile        // see OnNodes.connect
-	lostMajority func(context.Context) bool // see mute
+	files        map[int]*outputFile                       // see Engine.connect
+	lostMajority func(context.Context, time.Duration) bool // see mute
 
 	gone    chan struct{} // closed when the program is lost: what is left of it can be stored until Close
 	ended   chan struct{} // closed when nothing of it is left; then these are set
@@ -236,23 +236,23 @@ func (r *nodesProgram) Remains(ctx context.Context, images *image.JobDir, printe
 	if w == nil {
 		return carry.Saved{}, errors.New("the program had not begun")
 	}
-	return remains(ctx, r.client, w.ID, images, printed)
+	return StoreRemains(ctx, r.client, w.ID, images, printed)
 }
 
-// remains stores the newest checkpoint of a job that has ended for want of nodes, unless its image lacks some
+// StoreRemains stores the newest checkpoint of a job that has ended for want of nodes, unless its image lacks some
 // of the output printed since an earlier checkpoint.
-func remains(ctx context.Context, c *control.Client, id job.ID, images *image.JobDir, printed string) (s carry.Saved, err error) {
+func StoreRemains(ctx context.Context, c *control.Client, id job.ID, images *image.JobDir, printed string) (s carry.Saved, err error) {
 	asking, stop := wait.WithTimeout(ctx, askMax)
 	defer stop()
 	if is, err := c.Job(asking, id); err != nil || !is.State.Final() {
 		return s, cmp.Or(err, errors.New("the job has not ended"))
 	}
-	return storedSince(ctx, c.CheckpointTo, id, images, printed)
+	return StoredSince(ctx, c.CheckpointTo, id, images, printed)
 }
 
-// storedSince stores a checkpoint by calling store, and refuses it if its image lacks some of the output
+// StoredSince stores a checkpoint by calling store, and refuses it if its image lacks some of the output
 // printed since a position.
-func storedSince(
+func StoredSince(
 	ctx context.Context, store func(context.Context, job.ID, string) (control.Checkpointed, error), id job.ID, images *image.JobDir, printed string,
 ) (s carry.Saved, err error) {
 	since, err := control.ParseCursor(printed)
@@ -279,7 +279,7 @@ func hasSince(img *image.Reader, since control.Cursor) error {
 
 // Signal implements carry.Program.
 func (r *nodesProgram) Signal(s unix.Signal) error {
-	if s == unix.SIGTSTP || s == unix.SIGCONT { // Slurm suspends and resumes every node itself
+	if s == unix.SIGTSTP || s == unix.SIGCONT { // the batch system suspends and resumes every node itself
 		return nil
 	}
 	if w := r.begun.Load(); r.script && w != nil { // mpirun would take some for orders to end the job

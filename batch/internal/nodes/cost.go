@@ -1,4 +1,4 @@
-package slurm
+package nodes
 
 import (
 	"context"
@@ -48,4 +48,9 @@ func (k *costs) of(ctx context.Context, c *control.Client, id job.ID, e job.Epoc
 			return out
 		}
 	}
+}
+
+// CostOf returns the cost of the epoch of a job that took so long until it was stored.
+func CostOf(ctx context.Context, c *control.Client, id job.ID, e job.Epoch, took time.Duration) carry.NodesCost {
+	return *new(costs).of(ctx, c, id, e, took)
 }

@@ -1,11 +1,11 @@
-package slurm
+package nodes
 
 import (
 	"cmp"
 	"context"
 	"errors"
+	"net/netip"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +15,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/streams"
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
@@ -25,27 +26,41 @@ import (
 	"github.com/lampause/lampause/mpirun"
 )
 
-// OnNodes runs programs for package carry as jobs on several nodes. Each run of a program
+// Engine runs programs for package carry as jobs on several nodes. Each run of a program
 // has a cluster of its own.
-type OnNodes struct {
-	On hosts.Options // the caller sets the daemon and its ports
+type Engine struct {
+	Caller
+	On         hosts.Options // as Caller.ClusterOptions returns them; the caller sets the daemon and its ports
+	Allocation system.Allocation
+	Extras     Extras // may be nil
 
-	a      *Allocation
-	placed spread
-	args   []string // of mpirun; they may overrule the number of ranks
+	Ranks int
+	Args  []string // of mpirun; they may overrule the number of ranks
+
+	// Pods, unless nil, says that the program starts its tasks itself. It runs once, in the first pod.
+	Pods    []system.Host
+	Command []string // that program, which follows Args
+	Name    string   // of its job, for lam jobs
+	Script  bool     // the program is the batch script
+
 	stdout *os.File // of the script
+}
 
-	view    *view    // nil unless the program starts its tasks itself
-	command []string // that program, which follows args
-	name    string   // of its job, for lam jobs
-	script  bool     // the program is the batch script
+// Extras is what only some batch systems can do for a cluster.
+type Extras interface {
+	// Heir returns what takes over if the node of the script dies. step is where the program is stored.
+	Heir(ctx context.Context, step string, stdout *os.File) hosts.Heir
+	// Servers returns job.Script.Servers.
+	Servers(ctx context.Context) map[string][]netip.AddrPort
+	// Crowded returns a warning if a node has fewer CPUs than ranks, else "".
+	Crowded() string
 }
 
 // Hear turns the batch system's notice to the nodes into a SIGTERM on signals. stdout is the script's.
-func (n *OnNodes) Hear(signals chan<- os.Signal, stdout *os.File) {
+func (n *Engine) Hear(signals chan<- os.Signal, stdout *os.File) {
 	n.stdout = stdout
 	n.On.Told = func() {
-		if n.script { // its carrier watches the signals of steps itself
+		if n.Script { // its carrier watches the signals of steps itself
 			return
 		}
 		select {
@@ -56,18 +71,18 @@ func (n *OnNodes) Hear(signals chan<- os.Signal, stdout *os.File) {
 }
 
 // Start implements carry.Engine.
-func (n *OnNodes) Start(ctx context.Context, p job.Program, a carry.Around) (carry.Program, error) {
+func (n *Engine) Start(ctx context.Context, p job.Program, a carry.Around) (carry.Program, error) {
 	if a.Preflight {
-		n.args = append([]string{"--preflight"}, n.args...)
+		n.Args = append([]string{"--preflight"}, n.Args...)
 	}
-	if n.view != nil {
-		n.command = p.Argv
+	if n.Pods != nil {
+		n.Command = p.Argv
 	}
 	return n.run(ctx, a, p.Env, nil)
 }
 
 // Check implements carry.Engine. The nodes check the contents when they read them, all at once.
-func (n *OnNodes) Check(_ context.Context, images *image.JobDir, e job.Epoch) error {
+func (n *Engine) Check(_ context.Context, images *image.JobDir, e job.Epoch) error {
 	return eachImage(images, e, func(img *image.Reader) error { return img.BelongsTo(os.Geteuid()) })
 }
 
@@ -89,9 +104,9 @@ func eachImage(images *image.JobDir, e job.Epoch, check func(*image.Reader) erro
 }
 
 // Restart implements carry.Engine.
-func (n *OnNodes) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a carry.Around) (carry.Program, []job.Note, error) {
+func (n *Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch, a carry.Around) (carry.Program, []job.Note, error) {
 	p, err := n.run(ctx, a, os.Environ(), &control.Shared{
-		Dir: images.Path(), Epoch: e, BatchJob: n.a.system().ID(), OnConflict: a.OnConflict,
+		Dir: images.Path(), Epoch: e, BatchJob: n.Allocation.ID(), OnConflict: a.OnConflict,
 		OldPrograms: strings.Join(a.OldPrograms, ":"), FilesExempt: strings.Join(a.Files.Exempt, "\x00"),
 	})
 	if apierror.ExitCode(err) == job.ExitConflict {
@@ -106,9 +121,9 @@ type conflictError struct{ error }
 func (e conflictError) Unwrap() []error { return []error{e.error, job.ErrConflict} }
 
 // run boots the cluster, and has mpirun start the program or follow it from an epoch on.
-func (n *OnNodes) run(ctx context.Context, a carry.Around, env []string, from *control.Shared) (_ carry.Program, err error) {
-	if warning := n.placed.crowded(n.a.Env.Get, runtime.NumCPU()); warning != "" {
-		n.a.Note("%s", warning)
+func (n *Engine) run(ctx context.Context, a carry.Around, env []string, from *control.Shared) (_ carry.Program, err error) {
+	if n.Extras != nil && n.Extras.Crowded() != "" {
+		n.Note("%s", n.Extras.Crowded())
 	}
 	d := paths.Dirs{Runtime: n.On.RuntimeDir, State: n.On.StateDir}
 	r, err := n.boot(ctx, a, d, from != nil)
@@ -116,11 +131,11 @@ func (n *OnNodes) run(ctx context.Context, a carry.Around, env []string, from *c
 		return nil, err
 	}
 	var pids job.PIDs
-	p, release, err := n.a.Process("lam")
+	p, release, err := n.Process("lam")
 	if err == nil {
 		release() // carry.Run handles the signals
-		p.Dirs, p.Signals, p.FilesKey, p.Begun, p.Ranks = d, r.signals, a.Files.Key, r.begun.Store, n.placed.ranks
-		p.Environ, p.Become, p.BatchJob = env, nil, n.a.system().ID()
+		p.Dirs, p.Signals, p.FilesKey, p.Begun, p.Ranks = d, r.signals, a.Files.Key, r.begun.Store, n.Ranks
+		p.Environ, p.Become, p.BatchJob = env, nil, n.Allocation.ID()
 		if from != nil {
 			p.Earlier, err = n.restart(ctx, r.client, *from, a.Printed)
 		} else {
@@ -147,19 +162,21 @@ func (n *OnNodes) run(ctx context.Context, a carry.Around, env []string, from *c
 	} else {
 		p.Submitting = func(s *job.Spec) error {
 			defer close(covered)
-			n.describe(ctx, s, a)
+			if err := n.describe(ctx, s, a); err != nil {
+				return err
+			}
 			s.PIDs, s.FilesExempt = pids, undo.WithScope(undo.FilesOf(s), a.Files).Exempt
 			return a.Covered(ctx, job.FilePolicy(s.Files), undo.FilesOf(s))
 		}
 	}
 	go func() { // ends when stop is called, at the latest
 		defer close(r.ended)
-		r.follow(ctx, func(ctx context.Context) int { return mpirun.Main(ctx, p, slices.Concat(n.args, n.command)) })
+		r.follow(ctx, func(ctx context.Context) int { return mpirun.Main(ctx, p, slices.Concat(n.Args, n.Command)) })
 		if r.exited.Store(!r.lost); r.lost {
 			close(r.gone)
 			<-ctx.Done()
 		} else if err := r.finishOutput(); err != nil {
-			n.a.Note("%v", err)
+			n.Note("%v", err)
 			r.status = cmp.Or(r.status, job.ExitInternal<<8)
 		}
 		r.end()
@@ -189,12 +206,15 @@ func choosePIDs(ctx context.Context, cluster *control.Client, a carry.Around) (j
 }
 
 // boot starts the cluster of a run.
-func (n *OnNodes) boot(ctx context.Context, a carry.Around, d paths.Dirs, resumes bool) (r *nodesProgram, err error) {
+func (n *Engine) boot(ctx context.Context, a carry.Around, d paths.Dirs, resumes bool) (r *nodesProgram, err error) {
 	r = &nodesProgram{common: n.commonDir(a.Step, resumes), signals: make(chan os.Signal, 16), gone: make(chan struct{}), ended: make(chan struct{})}
-	r.client, r.script, r.lostMajority = d.Client(), n.script, n.lostMajority
-	on := n.On
+	r.client, r.script, r.lostMajority = d.Client(), n.Script, n.lostMajority
+	on, heir := n.On, hosts.Heir{}
+	if on.SharedDir = a.Step; n.Extras != nil {
+		heir = n.Extras.Heir(ctx, a.Step, n.stdout)
+	}
 	on.Daemon = slices.Concat(on.Daemon, []string{"--keep-superseded", "--common-dir=" + r.common}, polledArgs(a.Polled, len(on.Hosts)))
-	if r.cluster, err = hosts.Hold(ctx, on, n.heir(ctx, a.Step)); err != nil {
+	if r.cluster, err = hosts.Hold(ctx, on, heir); err != nil {
 		r.removeCommon()
 		if apierror.CodeOf(err) == apierror.Unavailable {
 			err = lostError{err}
@@ -210,12 +230,12 @@ type lostError struct{ error }
 func (e lostError) Unwrap() []error { return []error{e.error, carry.ErrLost} }
 
 // restart starts the program from where it is stored.
-func (n *OnNodes) restart(ctx context.Context, c *control.Client, from control.Shared, printed string) (e mpirun.Earlier, err error) {
+func (n *Engine) restart(ctx context.Context, c *control.Client, from control.Shared, printed string) (e mpirun.Earlier, err error) {
 	if e.Printed, err = control.ParseCursor(printed); err != nil {
 		return e, err
 	}
 	defer time.AfterFunc(3*time.Second, func() {
-		n.a.Note("waiting until it is certain that the program runs nowhere else, which may take a minute")
+		n.Note("waiting until it is certain that the program runs nowhere else, which may take a minute")
 	}).Stop()
 	is, err := c.RestartFrom(ctx, from)
 	if apierror.CodeOf(err) == apierror.NoRoom { // fewer nodes than before

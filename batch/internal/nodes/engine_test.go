@@ -1,4 +1,4 @@
-package slurm
+package nodes
 
 import (
 	"context"
@@ -107,7 +107,7 @@ func TestMuteNodes(t *testing.T) {
 			}
 			<-ctx.Done()
 			return ctx.Err()
-		}, func(context.Context) bool { return false })
+		}, func(context.Context, time.Duration) bool { return false })
 		if took := time.Since(begin); took < time.Hour+muteMax/2 || took > time.Hour+2*muteMax {
 			t.Errorf("given up after %v", took)
 		}

@@ -1,4 +1,4 @@
-package slurm
+package nodes
 
 import (
 	"net/http"
