@@ -27,7 +27,7 @@ func TestIdentityUnderPBS(t *testing.T) {
 		s.pbsEnd()
 		next := s.sh("qsub -h -v LAM_BATCH_JOB=job-" + s.id + " job.sh")
 		s.wantOutput("lam clean --remove", "kept: job "+next+" is queued")
-		s.sh("rm $PBS_HOME/*.json $PBS_HOME/count")
+		s.sh("rm ../state/*.json ../state/count")
 		s.wantOutput("PBS_SERVER=other lam clean --remove", "kept: it is unknown whether")
 		s.open(2)
 		s.want("number", s.sh("qsub -v INPUT=new job.sh"), s.id)

@@ -3,7 +3,6 @@ package schedulers
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -11,7 +10,7 @@ import (
 	"github.com/lampause/lampause/internal/check/tier"
 )
 
-const pbsHead = "#!/bin/bash\n#PBS -l select=1:ncpus=1:mem=1gb,walltime=00:10:00 -o out -e err -v GATES,GREETING"
+const pbsHead = "#!/bin/bash\n#PBS -l select=1:ncpus=1:mem=1gb,walltime=00:10:00 -o out -e err -V"
 
 // pbsEnd waits until no job of the story is left, and returns the attributes of all.
 func (s *story) pbsEnd() (jobs []map[string]any) {
@@ -19,7 +18,7 @@ func (s *story) pbsEnd() (jobs []map[string]any) {
 	s.await("the end of the chain", func() bool {
 		known := len(jobs) // a job may submit another and end between the listing and the reading
 		jobs = nil
-		for _, text := range read(s.host.dir + "/pbs/*.json") {
+		for _, text := range read(s.host.dir + "/state/*.json") {
 			var attrs map[string]any
 			if must(s.T, json.Unmarshal([]byte(text), &attrs)); strings.Contains(text, "PBS_O_WORKDIR="+s.dir+",") {
 				jobs = append(jobs, attrs)
@@ -44,11 +43,7 @@ func (s *story) wantChain(jobs []map[string]any, handovers int) {
 
 func newPBS(t *testing.T) *host {
 	h := newHost(t, "")
-	h.env = append(h.env, "PBS_HOME="+h.dir+"/pbs")
-	for _, name := range []string{"pbs_server", "qsub", "qstat", "qselect", "qdel"} {
-		must(t, os.Symlink("../testdata/pbs.py", h.dir+"/bin/"+name))
-	}
-	h.asUser(t, h.dir, "mkdir pbs; setsid -f pbs_server >pbs/log 2>&1")
+	h.startStandIn(t, "pbs.py", "qsub qstat qselect qdel qalter") // without pbs_tmrsh, as Torque
 	return h
 }
 
@@ -80,9 +75,22 @@ func TestPBSStandIn(t *testing.T) {
 			s.wantResults("before\n", "after\n")
 			s.want("ends", s.text("ends"), "after\n")
 			s.script(pbsHead, `eval "$(lam protect)"`) // it sweeps
-			s.sh("qsub -l select=2 job.sh")
+			s.sh("qsub job.sh")
 			s.pbsEnd()
 			s.wantClean()
+		},
+		"several-nodes": func(s *story) {
+			s.script(pbsHead, `eval "$(lam protect)"`, `cat "$PBS_NODEFILE"`)
+			s.sh("qsub -l select=2 job.sh")
+			s.pbsEnd()
+			s.want("out", s.text("out"), "")
+			s.wantMessage("this job has 2 nodes, of which only one can be protected (this PBS has no pbs_tmrsh)")
+			s.sh("LAM_BATCH_ONE_NODE=true qsub -l select=2 job.sh")
+			s.pbsEnd()
+			s.want("out", s.text("out"), "n1\nn1\n")
+			s.script(pbsHead, `lam batch cat /dev/null`)
+			s.sh("qsub -l select=2 job.sh")
+			s.pbsEnd()
 			s.wantMessage("this job has 2 nodes, but only processes on n1 are protected")
 		},
 		"qdel": func(s *story) {
@@ -125,4 +133,51 @@ func TestPBSStandIn(t *testing.T) {
 			}
 		},
 	})
+}
+
+// pbsStories are told on a cluster, which may be a real one.
+func pbsStories() map[string]func(job) {
+	// afterOK returns the id of a job that waits for the success of one that reaches its walltime.
+	afterOK := func(j job, flags string) string {
+		j.write(batchScript{body: waitAtGate + "echo whole >result"}, "")
+		j.id = j.submit("lam qsub --lam-margin=592s "+flags, "")
+		next := j.sh(`echo 'cd $PBS_O_WORKDIR; cp result seen' >next.sh; qsub -o /dev/null -e /dev/null -W depend=afterok:` + j.id + " next.sh")
+		j.interrupt("", 1)
+		j.awaitGone(next)
+		j.want("state", j.awaitEnd(), "DONE")
+		return next
+	}
+	return map[string]func(job){
+		"afterok": func(j job) {
+			next := afterOK(j, "")
+			j.wantMessage("PBS deletes the jobs that wait for this one (" + next + ")")
+			j.want("what the dependent job saw", j.text("seen"), "")
+		},
+		"exit-zero": func(j job) {
+			afterOK(j, "--lam-exit-zero")
+			j.want("what the dependent job saw", j.text("seen"), "whole\n")
+		},
+		"sandbox": func(j job) {
+			j.script("#!/bin/bash", "#PBS "+j.c.options, "echo kept >scratch", waitAtGate, "cat scratch $PBS_JOBDIR/scratch; wc -l <$PBS_NODEFILE")
+			j.id = j.submit("lam qsub --lam-margin=592s -W sandbox=PRIVATE", "")
+			j.interrupt("", 1)
+			j.want("state", j.awaitEnd(), "DONE")
+			j.want("out", j.text("out"), "kept\nkept\n1\n")
+		},
+		"sandbox-on-nodes": func(j job) {
+			j.write(batchScript{body: "echo started"}, "")
+			j.awaitGone(j.submit("lam qsub -W sandbox=PRIVATE", fmt.Sprintf(j.c.nodes, 2, 4)))
+			j.want("out", j.text("out"), "")
+			j.wantMessage("only one can be protected (with sandbox=PRIVATE")
+		},
+		"subjob": func(j job) {
+			j.write(batchScript{body: waitAtGate}, "")
+			j.id = j.submit("lam qsub --lam-interval=1s", j.options(batchScript{array: true}, 0))
+			first := strings.Replace(j.id, "[]", "[1]", 1)
+			j.until("lam job '" + strings.Split(first, ".")[0] + "' | grep -q RUNNING")
+			j.wantOutput("lam jobs", first)
+			j.open(1)
+			j.want("state", j.awaitEnd(), "DONE")
+		},
+	}
 }

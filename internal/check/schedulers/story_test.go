@@ -41,7 +41,7 @@ func (h *host) tell(t *testing.T, stories map[string]func(*story), always ...str
 				h.asUser(t, h.dir, "mkdir -p "+s.dir+" "+s.gates)
 				defer func() {
 					if t.Failed() {
-						t.Log(s.sh("ls -AR; tail -n 30 out* err* || true"))
+						t.Log(s.sh("ls -A . .lam/*/* || true; tail -n 30 out* err* || true"))
 					}
 				}()
 				stories[name](s)

@@ -1,6 +1,8 @@
 #!/bin/bash
-# Sets up and starts a Grid Engine of one host in $SGE_ROOT. $1 has Debian's packages, unpacked; $2 is execd_params.
+# Sets up and starts a Grid Engine in $SGE_ROOT. $1 has Debian's packages, unpacked; $2 is execd_params. Further
+# arguments are the compute nodes, which start sge_execd themselves; without them, this host runs the jobs.
 set -e
+nodes=("${@:3}")
 programs=$1/usr/lib/gridengine share=$1/usr/share/gridengine
 arch=$("$share/util/arch")
 mkdir -p "$SGE_ROOT"/{bin,utilbin,default/common,qmaster/job_scripts,execd,spool,tmp}
@@ -35,6 +37,14 @@ sge_qmaster
 until qconf -as "$(hostname)"; do sleep 0.2; done
 qconf -ssconf | with schedule_interval 0:0:1 flush_submit_sec 1 flush_finish_sec 1 job_load_adjustments NONE >scheduler
 qconf -Msconf scheduler
+if [ "$nodes" ]; then
+	printf '%s\n' 'pe_name mpi' 'slots 999' 'user_lists NONE' 'xuser_lists NONE' 'start_proc_args NONE' 'stop_proc_args NONE' \
+		'allocation_rule 2' 'control_slaves TRUE' 'job_is_first_task FALSE' 'urgency_slots min' 'accounting_summary TRUE' 'qsort_args NONE' >pe
+	qconf -Ap pe
+	for node in "${nodes[@]}"; do qconf -ah "$node" && qconf -as "$node"; done
+	qconf -sq | with qname main hostlist "${nodes[*]}" slots 8 load_thresholds NONE pe_list mpi shell /bin/bash >queue
+	exec qconf -Aq queue
+fi
 qconf -sq | with qname main hostlist "$(hostname)" slots 32 load_thresholds NONE pe_list NONE \
 	shell /bin/bash tmpdir "$PWD/tmp" >queue
 qconf -Aq queue
