@@ -15,7 +15,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
-// Grid Engine suspends a job by SIGSTOP for its process group. The program has another group, and a stopped
+// Grid Engine and LSF suspend a job by SIGSTOP for its process group. The program has another group, and a stopped
 // carrier cannot pass the signal on. So a follower process does, which is in neither group.
 
 // FollowCommand is the command of lam that calls FollowStops.

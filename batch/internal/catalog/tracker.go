@@ -115,7 +115,7 @@ func (t *Tracker) observe(step *ledger.Step, end *carry.End) {
 			if errors.As(end.Err, &ledger.Refusal{}) {
 				code = job.ExitConflict
 			}
-			e.ExitCode, e.Note = &code, end.Err.Error()
+			e.ExitCode, e.Note, e.Cancelled = &code, end.Err.Error(), end.Cancelled
 		}
 	})
 }

@@ -71,7 +71,7 @@ func (o *options) common(f *pflag.FlagSet) {
 // addSchedulerFlags adds the flags that matter only outside of Slurm.
 func (o *options) addSchedulerFlags(f *pflag.FlagSet) {
 	f.BoolVar(&o.system.ExitZero, "lam-exit-zero", false, "under PBS, a run that has a successor ends with 0 in place of 75, so that afterok jobs keep waiting")
-	f.BoolVar(&o.oneNode, "lam-one-node", false, "outside of Slurm, run everything on the first node of a job that has several")
+	f.BoolVar(&o.oneNode, "lam-one-node", false, "outside of Slurm, run everything on the first of several nodes, also where lam would refuse such a job")
 }
 
 // presetKey is the variable that presets a flag.

@@ -19,7 +19,8 @@ of nodes. Write lam %[1]s in place of %[1]s, and leave the script as it is:
 
 The script is checkpointed with everything it runs, periodically and before the time
 limit, and continues where it was in the job's next run. See docs/schedulers.md.
-"lam jobs" lists it.
+"lam jobs" lists it. It may also come from the standard input, or be a command, as
+far as %[1]s allows that.
 
 All options but those below go to %[1]s, and the output and exit status are %[1]s's.
 Variables preset the options below: LAM_BATCH_INTERVAL=30m means --lam-interval=30m.`

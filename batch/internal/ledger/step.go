@@ -247,6 +247,9 @@ func (s *Step) ScriptDir() string { return filepath.Join(s.Dir, "files") }
 
 // Apply makes a change to an output, and notes what it has set aside.
 func (s *Step) Apply(change aside.Change) (aside.Outcome, error) {
+	if s.Ledger != nil && s.Ledger.Job.OutputKey(change.Path) != change.Path { // in the batch system's spool, where nobody else writes or looks
+		change.Writer = aside.Job
+	}
 	key := sha256.Sum256([]byte(s.Dir))
 	store := aside.Store{Dir: filepath.Join(filepath.Dir(change.Path), aside.Prefix+hex.EncodeToString(key[:8])), Limit: s.Record.Files.AsideLimit}
 	out, err := store.Apply(change)

@@ -31,7 +31,7 @@ func (s *State) onSignal(sig Signal) {
 		s.onSignalAfterExit(sig)
 	case s.phase != running:
 	case no == unix.SIGCONT, no == unix.SIGTSTP: // SIGCONT also precedes every other signal of Slurm
-		s.suspended = no == unix.SIGTSTP && !s.policy.Cluster
+		s.suspended = no == unix.SIGTSTP && (!s.policy.Cluster || s.policy.MustExit) // Slurm suspends a cluster itself
 		s.do(Forward{Signal: no})
 	default:
 		s.signal = sig

@@ -208,7 +208,7 @@ func choosePIDs(ctx context.Context, cluster *control.Client, a carry.Around) (j
 // boot starts the cluster of a run.
 func (n *Engine) boot(ctx context.Context, a carry.Around, d paths.Dirs, resumes bool) (r *nodesProgram, err error) {
 	r = &nodesProgram{common: n.commonDir(a.Step, resumes), signals: make(chan os.Signal, 16), gone: make(chan struct{}), ended: make(chan struct{})}
-	r.client, r.script, r.lostMajority = d.Client(), n.Script, n.lostMajority
+	r.client, r.script, r.lostMajority, r.suspends = d.Client(), n.Script, n.lostMajority, n.Extras == nil
 	on, heir := n.On, hosts.Heir{}
 	if on.SharedDir = a.Step; n.Extras != nil {
 		heir = n.Extras.Heir(ctx, a.Step, n.stdout)

@@ -33,6 +33,8 @@ type nodesProgram struct {
 	stop    context.CancelFunc
 	costs   costs
 
+	suspends, suspended bool // see suspend
+
 	script       bool
 	files        map[int]*outputFile                       // see Engine.connect
 	lostMajority func(context.Context, time.Duration) bool // see mute
@@ -279,7 +281,8 @@ func hasSince(img *image.Reader, since control.Cursor) error {
 
 // Signal implements carry.Program.
 func (r *nodesProgram) Signal(s unix.Signal) error {
-	if s == unix.SIGTSTP || s == unix.SIGCONT { // the batch system suspends and resumes every node itself
+	if s == unix.SIGTSTP || s == unix.SIGCONT {
+		r.suspend(s == unix.SIGTSTP)
 		return nil
 	}
 	if w := r.begun.Load(); r.script && w != nil { // mpirun would take some for orders to end the job
@@ -295,6 +298,20 @@ func (r *nodesProgram) Signal(s unix.Signal) error {
 	case <-r.ended:
 	}
 	return nil
+}
+
+// suspend suspends or resumes the ranks, if the batch system signals only the script's node.
+func (r *nodesProgram) suspend(on bool) {
+	w, order := r.begun.Load(), control.Resume
+	if !r.suspends || w == nil || on == r.suspended {
+		return
+	}
+	if r.suspended = on; on {
+		order = control.Suspend
+	}
+	ctx, cancel := wait.WithTimeout(context.Background(), askMax)
+	defer cancel()
+	_ = r.client.Do(ctx, w.ID, order) // it may have ended
 }
 
 // Asks implements carry.Program. The cluster handles the requests of its ranks itself.

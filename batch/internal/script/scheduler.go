@@ -134,9 +134,17 @@ func (s *Submission) submitFor(ctx context.Context, sub system.Submission) error
 	return s.call(ctx, nil, append([]string{path}, call.Operands...)...)
 }
 
-// againFor is the end of Again for a scheduler. Of two options, its submit command takes the last.
+// againFor is the end of Again for a scheduler. A new option replaces the old one, unless it adds to a list: of two
+// entries of a list, the submit command takes the last.
 func (s *Submission) againFor(ctx context.Context, r Request) error {
-	options, _ := system.SplitOptions(slices.Concat(r.Options, s.Options), s.Scheduler.CountValues)
+	options, _ := system.SplitOptions(r.Options, s.Scheduler.CountValues)
+	given, _ := system.SplitOptions(s.Options, s.Scheduler.CountValues)
+	for _, o := range given {
+		if !system.HasWord(s.Scheduler.Traits().Lists, o[0]) {
+			options = options.Without(o[0])
+		}
+	}
+	options = append(options, given...)
 	source := system.Source{Name: filepath.Base(cmp.Or(r.Path, "script")), Args: r.Args}
 	s.env = append(s.env, "PWD="+r.Dir)
 	return s.submitFor(ctx, system.Submission{Options: options, Source: source, Script: r.Text, Task: r.Index})

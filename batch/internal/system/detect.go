@@ -96,6 +96,9 @@ func (s *Settings) SetDefaults(grace time.Duration, signals ...unix.Signal) {
 // NewJob returns the job whose own ID is own. If shared is another ID, it works in the ledger of that one.
 func (d *Detected) NewJob(own, shared string) Job {
 	j := Job{ID: own, Run: d.RunName, Identity: Identity{Kind: KindOther}, Outputs: outputsOf(d.Rules.Leader)}
+	if len(j.Outputs) < 2 { // the signal that ends the run has killed Leader
+		j.Outputs = outputsOf(os.Getpid())
+	}
 	if named := d.getenv(JobVariable); named != "" {
 		j.Named = true
 		if shared = JobID(named); strings.HasPrefix(named, "slurm-") {

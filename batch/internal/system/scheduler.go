@@ -48,6 +48,7 @@ type Traits struct {
 	Kind   Kind
 	Name   string // for people
 	Submit string // the command
+	Lists  string // its options that add to a list
 	Sign   string // a command that tells it from others with the same Submit
 
 	NumberVariable string   // has the id of a job

@@ -170,6 +170,16 @@ func pbsStories() map[string]func(job) {
 			j.want("out", j.text("out"), "")
 			j.wantMessage("only one can be protected (with sandbox=PRIVATE")
 		},
+		"accented": func(j job) { // qsub refuses such a letter in -o
+			j.sh("mkdir é")
+			j.dir += "/é"
+			j.ledger = j.dir + "/.lam/*/*"
+			j.sh("printf '%s\\n' '#!/bin/bash' '#PBS " + j.c.options + "' 'echo before' '" + waitAtGate + "' >job.sh")
+			j.id = j.submit("lam qsub --lam-margin=592s", "")
+			j.interrupt("", 1)
+			j.want("state", j.awaitEnd(), "DONE")
+			j.want("out", j.text("out"), "before\n")
+		},
 		"subjob": func(j job) {
 			j.write(batchScript{body: waitAtGate}, "")
 			j.id = j.submit("lam qsub --lam-interval=1s", j.options(batchScript{array: true}, 0))

@@ -46,7 +46,7 @@ func (Scheduler) Detect(_ context.Context, d *system.Described) system.Run {
 	if d.Getenv("LSB_JOBID") == "" || r.file == "" || d.Getenv("LSB_INTERACTIVE") == "Y" || leader == 0 || err != nil {
 		return nil
 	}
-	r.Detected, r.started, d.RunName = system.Detected{Described: d, Rules: system.Rules{Leader: leader}}, system.StartOf(leader), name
+	r.Detected, r.started, d.RunName = system.Detected{Described: d, Rules: system.Rules{Leader: leader, StopsGroup: true}}, system.StartOf(leader), name
 	signal.Notify(r.killed, unix.SIGINT, unix.SIGTERM)
 	d.Settings.SetDefaults(system.DefaultGrace, unix.SIGUSR2, unix.SIGINT, unix.SIGTERM) // the default of JOB_TERMINATE_INTERVAL
 	return r

@@ -12,7 +12,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
+	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/host/statefile"
 )
@@ -98,8 +100,8 @@ func (r *run) submitSuccessor(ctx context.Context, attrs map[string]string, chai
 		s.Options = append(s.Options, []string{"-W", "depend=afterany:" + r.id})
 	}
 	text, err := system.RunIn(ctx, r.Home(), append(s.Env, "PWD="+r.Home(), system.SubmitterVariable+"="+strconv.Itoa(os.Getpid())), locate(r.Client, "qsub"), append(s.Options.Words(), operands...)...)
-	if err != nil {
-		return "", fmt.Errorf("%w; the site must let nodes submit jobs, as by flatuid", err)
+	if err != nil { // the server has just answered qstat
+		return "", fmt.Errorf("%w: %w; see PBS in docs/schedulers.md", system.ErrRequeueDisabled, err)
 	}
 	text = strings.TrimSpace(text)
 	return text[strings.LastIndexByte(text, '\n')+1:], nil
@@ -117,6 +119,11 @@ func (r *run) copyJob(attrs map[string]string, variables ...string) system.Submi
 	script, _ := statefile.Read(r.ScriptPath(), statefile.Large) // a command has none
 	options := append(copyOptions(attrs, string(script)), []string{"-C", ""}, []string{"-V"},
 		[]string{"-q", cmp.Or(r.Getenv("PBS_O_QUEUE"), attrs["queue"])}) // execution queues may take only routed jobs
+	for _, o := range options {
+		if o[0] == "-o" || o[0] == "-e" {
+			o[1] = spellOutputPath(o[1], r.Home())
+		}
+	}
 	if attrs["Resource_List.select"] != "" { // not Torque
 		options = append(options, []string{"-f"}) // without a process that stays in the background
 	}
@@ -133,6 +140,20 @@ func (r *run) copyJob(attrs map[string]string, variables ...string) system.Submi
 		options = append(options, []string{"-v", strings.Join(variables, ",")})
 	}
 	return system.Submission{Options: options, Env: env}
+}
+
+// spellOutputPath returns HOST:PATH as qsub takes it in the directory home. qsub refuses letters outside of ASCII,
+// unless it has put the directory before the name itself.
+func spellOutputPath(value, home string) string {
+	_, path, _ := strings.Cut(value, ":")
+	if strings.ContainsFunc(path, func(r rune) bool { return r > unicode.MaxASCII }) {
+		for _, dir := range []string{home, host.Resolved(home)} {
+			if name, below := strings.CutPrefix(path, dir+"/"); below {
+				return name
+			}
+		}
+	}
+	return value
 }
 
 // plainVariable matches the variables that -v can carry. It refuses or garbles quotes and shell functions.

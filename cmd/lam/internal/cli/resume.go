@@ -13,14 +13,15 @@ import (
 
 const resumeLong = `Submit a batch job again, to continue from its last checkpoint. It gets the script,
 arguments, options, environment and directory that it had, and its log begins with the
-earlier output. Options of sbatch and of "lam sbatch" replace the earlier ones:
+earlier output. Options of sbatch, qsub or bsub, and those of lam, replace the earlier ones:
 
   lam resume 4711 --mem=64G
 
 The command says so if the script has been edited since.
 
-JOB is Slurm's id, such as 4711 or 4711_3, or in full slurm-CLUSTER-4711. --lam-dir says
-where to look for it. The output and exit status are sbatch's. See docs/jobs.md.
+JOB is the batch system's id, such as 4711, 4711_3 or '4711[3]', or the full name that
+lam jobs -o wide lists. --lam-dir says where to look for it. The output and exit status
+are those of the submit command. See docs/jobs.md.
 
 If the cluster has a job of that number, resume that one after "lam suspend". A preempted
 job stays paused until the urgent job has ended.`

@@ -80,6 +80,8 @@ def read_options(options):
             env.update({k: v for k, v in os.environ.items() if not k.startswith("PBS_O_")})
         elif option == "-q" and value != "route":
             fail(1, "qsub: Access to queue is denied")
+        elif option in ("-o", "-e") and not value.isascii():
+            fail(2, f"qsub: illegal {option} value")
         elif option in PLAIN:
             attrs[PLAIN[option]] = value
     attrs.setdefault("Resource_List.select", "1:ncpus=1")
