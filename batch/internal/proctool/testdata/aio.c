@@ -8,6 +8,7 @@
 #include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <sys/timerfd.h>
+#include <sys/wait.h>
 
 static int data; // a file that holds "0123456789"
 
@@ -81,6 +82,13 @@ static pid_t idle_child(void) { // newer kernels give it no ring
   return pid;
 }
 
+static int child_without_ring(void) { // one that has the ring would prevent the checkpoint
+  pid_t pid = idle_child();
+  if (!rings(pid)) return 1;
+  kill(pid, SIGKILL), waitpid(pid, 0, 0);
+  return 0;
+}
+
 static int polls(aio_context_t c, int fd) {
   static struct iocb r;
   r = (struct iocb){.aio_data = 77, .aio_lio_opcode = IOCB_CMD_POLL, .aio_fildes = fd, .aio_buf = POLLIN};
@@ -128,7 +136,7 @@ int main(int argc, char **argv) {
     {"context that is made later", FN(first || setup(&later, 8)), FN(rings(getpid()) == !first), ALONE},
     {"request that completes meanwhile", FN(!first || (setup(&busy_context, 4) && can_poll(busy_context) && !pthread_create(&worker, 0, busy, 0))),
      FN(!first || !checks++ || (busy_ends = 1, !pthread_join(worker, 0) && !busy_wrong))},
-    {"context of a parent", FN(!first || (setup(&parents, 8) && !rings(idle_child()))), FN(works(parents)), ALONE},
+    {"context of a parent", FN(!first || (setup(&parents, 8) && child_without_ring())), FN(works(parents)), ALONE},
     {"request that is submitted later", FN(first ? setup(&since, 8) && can_poll(since) : polls(since, never)), FN(!first || (!eventfd_write(never, 1) && !eventfd_read(never, &(eventfd_t){0}) && works(since))), ALONE},
     {"request that stays in flight", FN(setup(&stays, 8) && reads(stays, 0, 3) && polls(stays, never)), FN(!held++ || (fetches(stays, 0, 3) && answers(stays, never))), ALONE},
     {"inherited ring", FN(setup(&parents, 8) && rings(idle_child())), FN(works(parents)), ALONE},
