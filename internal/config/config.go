@@ -37,9 +37,9 @@ const prefix = "LAM_"
 // Keys lists what files may say, in the order of their names.
 func Keys() []string {
 	return []string{
-		"backing", "batch_dir", "batch_fabric", "batch_files", "batch_files_aside_limit", "batch_files_dir", "batch_files_exempt", "batch_grace",
+		"backing", "batch_dir", "batch_exit_zero", "batch_fabric", "batch_files", "batch_files_aside_limit", "batch_files_dir", "batch_files_exempt", "batch_grace",
 		"batch_interval", "batch_keep", "batch_margin", "batch_max_runs", "batch_max_time",
-		"batch_network", "batch_ports", "batch_preflight", "batch_promotion", "batch_quiet", "batch_requeue",
+		"batch_network", "batch_one_node", "batch_ports", "batch_preflight", "batch_promotion", "batch_quiet", "batch_requeue",
 		"batch_signal", "batch_spares", "batch_time_left", "ckpt_interval", "ckpt_signal", "class", "crash_retries",
 		"fabric", "files", "lamd", "launcher", "metrics", "network", "no_quorum", "no_spare", "on_failure", "output", "pod_range",
 		"promotion", "replicas", "runtime_dir", "spares", "state_dir", "urgent_group", "warm_spare",

@@ -46,11 +46,14 @@ func (r *runner) fitOneNode(ctx context.Context, sys system.System, dir string, 
 	obstacle := errors.New("lam cannot start tasks through this batch system")
 	if run, ok := sys.(system.Run); ok {
 		hosts, err := run.Hosts(ctx)
-		if err != nil || len(hosts) == 0 { // the script meets the same host file as without lam
+		if err != nil || len(hosts) == 0 { // then nothing says that there are others
 			hosts = []system.Host{{Name: host.Name(), Slots: 1}}
 		}
 		size = system.Size{Nodes: len(hosts), Slots: len(system.SlotsOf(hosts))}
 		fit.view = new(run.View([]system.Host{{Name: hosts[0].Name, Slots: size.Slots}}))
+		if r.script == nil { // it has no stand-ins, so the batch system's own commands have to work
+			fit.view.Unset = nil
+		}
 		if size.Nodes > 1 {
 			if _, obstacle = run.Launch(ctx, hosts); obstacle == nil {
 				advice = "submit its script with lam " + run.Scheduler().Traits().Submit + " to use all nodes"

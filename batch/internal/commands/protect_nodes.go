@@ -88,7 +88,7 @@ func (r *runner) needsCluster(ctx context.Context) bool {
 	if !ok {
 		return NewAllocation(r.Invocation).Several(rerun.Command{})
 	}
-	all, _ := run.Hosts(ctx) // then the script meets the same host file as without lam
+	all, _ := run.Hosts(ctx) // then nothing says that there are several
 	if len(all) < 2 || r.opts.oneNode {
 		return false
 	}
