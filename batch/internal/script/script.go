@@ -116,8 +116,9 @@ func (s *Script) Exec() error {
 
 // IsJob implements carry.Script.
 func (s *Script) IsJob() bool {
-	if s.Run != nil {
-		return s.path == s.Run.ScriptPath()
-	}
-	return s.Getenv("SLURM_JOB_ID") != "" && filepath.Base(s.path) == spoolName
+	spool := filepath.Base(filepath.Dir(s.path))
+	return s.Run != nil && s.path == s.Run.ScriptPath() ||
+		s.Getenv("SLURM_JOB_ID") != "" && filepath.Base(s.path) == spoolName ||
+		s.Getenv("PBS_JOBID") != "" && spool == "jobs" && filepath.Ext(s.path) == ".SC" || // also without a Run, as with a terminal
+		s.Getenv("JOB_SCRIPT") == s.path && spool == "job_scripts" // Grid Engine
 }
