@@ -147,13 +147,25 @@ func (r *run) copyJob(attrs map[string]string, variables ...string) system.Submi
 func spellOutputPath(value, home string) string {
 	_, path, _ := strings.Cut(value, ":")
 	if strings.ContainsFunc(path, func(r rune) bool { return r > unicode.MaxASCII }) {
-		for _, dir := range []string{home, host.Resolved(home)} {
+		for _, dir := range []string{home, host.Resolved(home), garble(home), garble(host.Resolved(home))} {
 			if name, below := strings.CutPrefix(path, dir+"/"); below {
 				return name
 			}
 		}
 	}
 	return value
+}
+
+// garble returns a text as qstat of OpenPBS 23.06.06 shows it, which takes bytes outside of ASCII for control characters.
+func garble(text string) string {
+	var shown []byte
+	for _, b := range []byte(text) {
+		if b > unicode.MaxASCII {
+			shown, b = append(shown, '^'), b+'@'
+		}
+		shown = append(shown, b)
+	}
+	return string(shown)
 }
 
 // plainVariable matches the variables that -v can carry. It refuses or garbles quotes and shell functions.

@@ -8,7 +8,7 @@
 set -e
 case $1 in
 connect)
-	ip link add eno1 type bridge
+	ip link add eno1 address 02:00:00:00:00:01 type bridge # or it would change with the nodes that are on
 	ip address add 10.62.0.1/24 dev eno1
 	ip link set eno1 up
 	{ echo 127.0.0.1 localhost && for i in 1 2 3 4 5; do echo "10.62.0.$i n$i"; done; } >hosts
@@ -22,7 +22,7 @@ on)
 	until [ -e "$2.up" ]; do sleep 0.1; done
 	init=$(pgrep --newest -f "^bash $0 boot $2")
 	echo "$init" >"$2.pid"
-	ip link add "$2" type veth peer name eno1 netns "$init"
+	ip link add "$2" type veth peer name eno1 address "02:00:00:00:00:0${2#n}" netns "$init"
 	ip link set "$2" master eno1 up
 	;;
 boot)
