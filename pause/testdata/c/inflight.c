@@ -25,9 +25,13 @@ int main(int argc, char **argv) {
   fflush(stdout);
   for (; access(getenv("GATE"), F_OK); usleep(1000)) {
     if (unlink("go")) continue;
+    pid_t child = fork(); // first: some kernels pass a ring on, without its context
     submit();
-    if (fork()) continue;
-    submit();
+    if (child) {
+      if (symlink(".", "submitted")) return 3;
+      continue;
+    }
+    while (unlink("submitted")) usleep(1000);
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) || setrlimit(RLIMIT_NOFILE, &(struct rlimit){3, 3}) || symlink(".", "on")) return 3;
     for (;;) pause();
   }
