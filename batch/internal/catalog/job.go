@@ -274,7 +274,7 @@ func (j *Job) judge() {
 	}
 	for _, s := range j.ledger.Steps {
 		if j.State == Stored && s.State == ledger.StateWaits && s.Epoch > 0 && s.Step != ScriptStep {
-			j.note("stored and never resumed: %s, in %s", words(s.Program.Argv), s.Program.Dir)
+			j.note("stored and never resumed: %s, in %s", system.ShellCommand(s.Program.Argv), s.Program.Dir)
 		}
 	}
 	if j.Idle > 0 {
@@ -334,13 +334,4 @@ func (j *Job) protection() (verdict, why string) {
 		return "NO", "it has no checkpoint yet"
 	}
 	return "NO", "it has ended, and no checkpoint is kept"
-}
-
-// words returns a command as a shell reads it.
-func words(argv []string) string {
-	quoted := make([]string, len(argv))
-	for i, word := range argv {
-		quoted[i] = usertext.ShellWord(word)
-	}
-	return strings.Join(quoted, " ")
 }

@@ -59,7 +59,7 @@ func (j *Job) Request(warn func(string)) (*script.Request, error) {
 		if outputs := slices.Collect(maps.Keys(j.ledger.Calls.Outputs)); len(outputs) == 1 {
 			r.Options = append(r.Options, "--output="+strings.ReplaceAll(outputs[0], "%", "%%")) // releases know it by its path
 		}
-		warn(fmt.Sprintf("the command line of job %s is not recorded: it gets its #SBATCH lines, %s, and the options given now", j.ID, words(r.Options)))
+		warn(fmt.Sprintf("the command line of job %s is not recorded: it gets its #SBATCH lines, %s, and the options given now", j.ID, system.ShellCommand(r.Options)))
 		return r, nil
 	}
 	return nil, errors.New(j.byHand(inSlurm))
@@ -88,7 +88,7 @@ func (j *Job) byHand(inSlurm bool) string {
 	if !j.stored.NamedByCommand() {
 		dir += " --lam-name " + j.stored.Step
 	}
-	return fmt.Sprintf("it ran outside of a batch system; repeat its command: cd %s && lam batch --lam-dir %s %s", usertext.ShellWord(p.Dir), dir, words(p.Argv))
+	return fmt.Sprintf("it ran outside of a batch system; repeat its command: cd %s && lam batch --lam-dir %s %s", usertext.ShellWord(p.Dir), dir, system.ShellCommand(p.Argv))
 }
 
 // Resume submits the Request of j. sub.Accepted gets the id of the new job.

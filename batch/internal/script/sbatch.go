@@ -2,7 +2,6 @@ package script
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,9 +50,13 @@ func PassOn(ctx context.Context, name string, c Command) error {
 
 // submitCommand calls the first command of a name in PATH that has not led to this process. A nil env is our own.
 func submitCommand(ctx context.Context, name string, env []string, args ...string) *exec.Cmd {
+	owner := "its batch system"
+	if name == "sbatch" {
+		owner = "Slurm"
+	}
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.Env, cmd.Err = env, fmt.Errorf("%s: %w; without %s, use lam batch", name, exec.ErrNotFound, cmp.Or(map[string]string{"sbatch": "Slurm"}[name], "it"))
+	cmd.Env, cmd.Err = env, fmt.Errorf("%s: %w; without %s, use lam batch", name, exec.ErrNotFound, owner)
 	list := tried()
 	if list == nil {
 		list = []string{strconv.Itoa(os.Getpid())}

@@ -46,7 +46,6 @@ type Scheduler interface {
 // Traits are the names of a Scheduler.
 type Traits struct {
 	Kind   Kind
-	Name   string // for people
 	Submit string // the command
 	Lists  string // its options that add to a list
 	Sign   string // a command that tells it from others with the same Submit

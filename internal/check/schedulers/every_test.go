@@ -58,6 +58,7 @@ func batchScripts(d dialect) map[string]batchScript {
 		"starters": {body: onEachHost + fmt.Sprintf(mpich, 1) + onEachHost + fmt.Sprintf(d.alive, "$JOB") + " >/dev/null && echo it runs", nodes: 3},
 		"spare":    {body: steps(mpich), nodes: 2, spares: 1, losesNode: true, wantsMessage: "4 ranks on"},
 		"no-spare": {body: steps(openMPI), nodes: 3, losesNode: true},
+		"half":     {body: steps(mpich), nodes: 2, losesNode: true}, // no majority is left
 	}
 }
 
@@ -232,7 +233,7 @@ func (c *cluster) tellAll(t *testing.T) {
 		map[bool]map[string]func(*story){false: stories, true: losses}[b.losesNode][name] = func(s *story) { job{s, c}.compare(b) }
 	}
 	c.tell(t, stories)
-	for _, name := range tier.Names(t, 1, "spare", "no-spare") { // each needs the cluster for itself
+	for _, name := range tier.Names(t, 1, "spare", "no-spare", "half") { // each needs the cluster for itself
 		c.awaitNodes(t)
 		c.tell(t, map[string]func(*story){name: losses[name]})
 	}

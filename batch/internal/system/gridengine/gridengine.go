@@ -22,7 +22,7 @@ type Scheduler struct{}
 // Traits implements system.Scheduler. qrsh is a link to qsh.
 func (Scheduler) Traits() system.Traits {
 	return system.Traits{
-		Kind: system.KindGridEngine, Name: "Grid Engine", Submit: "qsub", Lists: "-l -v -ac", Sign: "qconf",
+		Kind: system.KindGridEngine, Submit: "qsub", Lists: "-l -v -ac", Sign: "qconf",
 		NumberVariable: "JOB_ID", Starters: []string{"qrsh"},
 		Clients: strings.Fields("qsub qstat qselect qdel qalter qhold qrls qresub qmod qconf qhost qquota qacct qsh"),
 	}
