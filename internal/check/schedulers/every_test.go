@@ -19,6 +19,7 @@ type batchScript struct {
 	nodes        int  // 0: one slot
 	spares       int  // more nodes under lam
 	protects     bool // by its first command, and not by its submission
+	calls        bool // it has lam batch in the place of PROTECT
 	noFirstLine  bool
 	array        bool
 	losesNode    bool
@@ -48,6 +49,7 @@ func batchScripts(d dialect) map[string]batchScript {
 		"serial":        {body: "BODY", fails: true},
 		"no-first-line": {body: waitAtGate + `echo "$GREETING"; ` + countSlots, protects: true, noFirstLine: true},
 		"one-node":      {body: steps(mpich) + onEachHost, nodes: 1, protects: true},
+		"call":          {body: "echo before; PROTECT bash -c 'echo first; " + waitAtGate + "echo last'; echo after", calls: true},
 		"array":         {body: "mkdir $TASK; cd $TASK; bash ../work.sh >out 2>err || true", array: true},
 		"clients": {body: waitAtGate + fmt.Sprintf(d.alive, "$JOB") + " >/dev/null && echo it runs\n" +
 			"printf '#!/bin/sh\\necho followed >%s/follower\\n' $PWD >${TMPDIR:-/tmp}/next.$$\n" +
@@ -78,6 +80,10 @@ func (j job) write(b batchScript, lam string) {
 	if b.protects && lam != "" {
 		lines = append(lines, `eval "$(lam protect `+lam+`)"`)
 	}
+	if lam != "" {
+		lam = "lam batch " + lam
+	}
+	b.body = strings.Replace(b.body, "PROTECT", lam, 1)
 	j.script(append(lines, j.c.prelude, `hosts >"$GATES/hosts"`, b.body)...)
 }
 
@@ -142,7 +148,7 @@ func (j job) compare(b batchScript) {
 	if b.losesNode {
 		lam = fmt.Sprint("--lam-margin=570s --lam-interval=3s --lam-spares=", b.spares)
 	}
-	if j.write(b, lam); !b.protects {
+	if j.write(b, lam); !b.protects && !b.calls {
 		command = "lam " + command + " " + lam
 	}
 	j.id = j.submit(command, j.options(b, b.spares))
