@@ -1,6 +1,6 @@
 # `./run build`, `./run lint`, `./run fuzz` and internal/check/fabric call this. DESIGN.md explains the code.
 OUT ?= ../bin
-CFLAGS ?= -O2 -flto -fstack-protector-strong
+CFLAGS ?= -O2 -flto=auto -fstack-protector-strong
 # lampause embeds the sources of the component for Open MPI, so they are below a Go package.
 COMPANION := ../internal/host/companion
 
@@ -15,10 +15,12 @@ endif
 CHECKED := -g1 -Og -fno-sanitize-recover=all
 
 PROTOCOL := $(sort $(wildcard base/*.c protocol/*.c))
-LIBRARY := $(PROTOCOL) $(sort $(wildcard wire/*.c ofi/*.c))
-HEADERS := $(wildcard */*.h) $(COMPANION)/openmpi/abi.h
+LIBRARY := $(PROTOCOL) $(sort $(wildcard wire/*.c site/*.c ofi/*.c))
+SITE_DEVICE := $(addprefix site/,choice.c leftovers.c library.c provider.c)
+CHECK := check.c check_site.c
+HEADERS := $(wildcard *.h */*.h) $(COMPANION)/openmpi/abi.h
 OPENMPI := $(sort $(wildcard $(COMPANION)/openmpi/*.c))
-ALL := $(LIBRARY) $(OPENMPI) check.c $(wildcard test/*.c)
+ALL := $(LIBRARY) $(OPENMPI) $(CHECK) $(wildcard test/*.c)
 COMMON := $(HEADERS) ../include/lampause.h Makefile
 
 .PHONY: all openmpi lint format $(ALL:%=tidy/%)
@@ -36,7 +38,7 @@ $(OUT)/liblampause-fabric.so: $(LIBRARY) ofi/exports.map $(COMMON)
 		-Wl,-soname,libfabric.so.1,--version-script,ofi/exports.map,-z,nodelete,-z,defs,-z,now -ldl
 	rm $@.o
 
-$(OUT)/lam-fabric-check: check.c $(sort $(wildcard base/*.c wire/verbs*.c)) $(COMMON)
+$(OUT)/lam-fabric-check: $(CHECK) $(sort $(wildcard base/*.c wire/verbs*.c)) $(SITE_DEVICE) $(COMMON)
 	$(CC) $(FLAGS) $(CFLAGS) -o $@ $(filter %.c,$^) -ldl
 
 $(OUT)/cases $(OUT)/traffic: $(OUT)/%: test/%.c test/test.c test/world.c $(PROTOCOL) $(COMMON)

@@ -4,6 +4,7 @@
 //   --peer       does so with the same program on another host, in three steps. It prints its address and its
 //                port, reads the other's address and connects, reads a line and sends. Each step that succeeds
 //                prints a line that begins with "ok ". The queue pair stays until the input ends
+//   --ofi        tries the site's libfabric instead; see check_site.h
 //   --settings   only checks the variables
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/settings.h"
+#include "check_site.h"
 #include "wire/verbs.h"
 #include "wire/verbs_device.h"
 
@@ -130,7 +132,8 @@ int main(int argc, char **argv) {
   if (!settings()) return WRONG_SETTING;
   if (strcmp(mode, "--settings") == 0) return WORKS;
   (void)setvbuf(stdout, NULL, _IOLBF, 0);
-  const char *problem = "usage: lam-fabric-check [--peer | --settings]";
+  if (strcmp(mode, "--ofi") == 0) return check_site() ? WORKS : FAILS;
+  const char *problem = "usage: lam-fabric-check [--peer | --ofi | --settings]";
   if (!*mode) problem = with_itself();
   if (strcmp(mode, "--peer") == 0) problem = with_peer();
   if (!problem) return WORKS;

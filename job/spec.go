@@ -38,6 +38,7 @@ const (
 
 	FabricRDMA   = "rdma"   // lampause's libfabric provider, over verbs
 	FabricSocket = "socket" // the same over TCP
+	FabricOFI    = "ofi"    // the same over the site's libfabric
 
 	NetworkAuto = "auto" // the cluster chooses
 	NetworkHost = "host" // the hosts' own network
@@ -256,7 +257,7 @@ func (s *Spec) Validate() error {
 	}{
 		{"launcher", s.Launcher, []string{"", LauncherOpenMPI, LauncherHydra, LauncherNone}},
 		{"checkpoint signal", s.CkptSignal, append(CkptSignals(), "")},
-		{"fabric", s.Fabric, []string{"", FabricRDMA, FabricSocket}},
+		{"fabric", s.Fabric, []string{"", FabricOFI, FabricRDMA, FabricSocket}},
 		{"network", s.Network, []string{"", NetworkAuto, NetworkHost, NetworkTap}},
 		{"class", s.Class, []string{"", ClassLow, ClassNormal, ClassUrgent}},
 		{"map-by", s.MapBy, []string{MapByBlock, MapByNode}},

@@ -335,6 +335,7 @@ func (d *Daemon) control(jobs http.Handler, sheet *metrics.Metrics) http.Handler
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+podapi.PathBarrier, d.node.RelayBarrier)
 	mux.HandleFunc("POST "+podapi.PathPair, d.node.RelayPairing)
+	mux.HandleFunc("POST "+podapi.PathFabric, d.node.RelayFabric)
 	mux.HandleFunc("POST /v1/nodes/{node}/leave", d.halt.serveLeave)
 	mux.HandleFunc("POST /v1/halt", d.halt.serveAll)
 	mux.Handle("GET "+metrics.Path, sheet.ForCaller())

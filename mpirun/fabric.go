@@ -14,7 +14,7 @@ import (
 const fabricOff = "off"
 
 func setFabric(o *options, v string) error {
-	err := word(&o.fabric, v, job.FabricRDMA, job.FabricSocket, fabricOff)
+	err := word(&o.fabric, v, job.FabricOFI, job.FabricRDMA, job.FabricSocket, fabricOff)
 	if v == fabricOff {
 		o.fabric = ""
 	}

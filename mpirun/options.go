@@ -236,7 +236,7 @@ func lamOptions() []option {
 // networkOptions are those of lamOptions that choose what carries messages between nodes.
 func networkOptions() []option {
 	return []option{
-		{names: []string{"fabric"}, values: []string{"rdma|socket|off"}, env: "LAM_FABRIC", help: "send MPI's messages through lampause's libfabric provider: over InfiniBand or RoCE, or over TCP. The MPI must load libfabric.so.1; see docs/rdma.md (default off)", set: one(setFabric)},
+		{names: []string{"fabric"}, values: []string{"ofi|rdma|socket|off"}, env: "LAM_FABRIC", help: "send MPI's messages through lampause's libfabric provider: over the site's libfabric, over InfiniBand or RoCE with lampause's own verbs code, or over TCP. The MPI must load libfabric.so.1; see docs/rdma.md (default off)", set: one(setFabric)},
 		{names: []string{libraryOption}, values: []string{"DIR"}, help: "with --fabric: give programs of an MPICH without libfabric the MPI libraries in DIR in place of their own; see docs/rdma.md", set: one(func(o *options, v string) error {
 			o.libraryDir = v
 			return nil

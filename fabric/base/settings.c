@@ -102,8 +102,9 @@ static uint32_t first_address(void) {
 
 static void load(void) {
   const char *wire = variable("LAM_FABRIC");
-  loaded.rdma = strcmp(wire, "socket") != 0;
-  if (*wire && loaded.rdma && strcmp(wire, "rdma") != 0) refuse("LAM_FABRIC", "rdma or socket");
+  loaded.rdma = !*wire || strcmp(wire, "rdma") == 0;
+  loaded.ofi = strcmp(wire, "ofi") == 0;
+  if (!loaded.rdma && !loaded.ofi && strcmp(wire, "socket") != 0) refuse("LAM_FABRIC", "ofi, rdma or socket");
   loaded.shm = number("LAM_FABRIC_SHM", 1, 1);
   loaded.statistics = number("LAM_FABRIC_STATS", 0, 1);
   loaded.buffer_limit = number("LAM_FABRIC_BUFFER_MB", DEFAULT_BUFFER_MB, LARGEST_NUMBER) * MEGABYTE;
@@ -123,6 +124,7 @@ static void load(void) {
   } else if (*pod) {
     refuse("LAM_FABRIC_POD", "no value: mpirun sets it");
   }
+  loaded.ofi = loaded.ofi && *pod;  // whose supervisor has the directory
 }
 
 const struct settings *settings(void) {

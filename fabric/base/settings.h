@@ -6,7 +6,7 @@
 enum { FULL_MEMBER = 0x8000 };  // in a P_Key
 
 struct settings {
-  bool rdma, shm, statistics;
+  bool rdma, ofi, shm, statistics;
   uint32_t ip;  // in network byte order
   size_t buffer_limit;
   uint64_t close_every;  // 0: never

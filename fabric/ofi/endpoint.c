@@ -68,9 +68,9 @@ static int endpoint_control(struct fid *fid, int command, void *argument) {
 static void print_statistics(const struct statistics *statistics) {
   (void)fprintf(stderr,
                 "lampause fabric: closings=%" PRIu64 " resent=%" PRIu64 " socket_bytes=%" PRIu64 " shm_bytes=%" PRIu64
-                " verbs_bytes=%" PRIu64 "\n",
+                " verbs_bytes=%" PRIu64 " ofi_bytes=%" PRIu64 "\n",
                 statistics->closings, statistics->resent, statistics->bytes[WIRE_SOCKET], statistics->bytes[WIRE_SHM],
-                statistics->bytes[WIRE_VERBS]);
+                statistics->bytes[WIRE_VERBS], statistics->bytes[WIRE_SITE]);
 }
 
 static int endpoint_close(struct fid *fid) {

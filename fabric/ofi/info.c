@@ -11,7 +11,6 @@
 #define ORDER                                                                                                      \
   (FI_ORDER_SAS | FI_ORDER_SAW | FI_ORDER_RAR | FI_ORDER_RAW | FI_ORDER_WAR | FI_ORDER_WAW | FI_ORDER_ATOMIC_RAR | \
    FI_ORDER_ATOMIC_RAW | FI_ORDER_ATOMIC_WAR | FI_ORDER_ATOMIC_WAW)
-#define LONGEST ((size_t)1 << 40)
 
 enum {
   PLENTY = 65536,     // for limits that the provider does not have
@@ -118,10 +117,10 @@ static struct fi_info *offer_for(const struct fi_info *hints, uint32_t version) 
   *info->ep_attr = (struct fi_ep_attr){
       .type = FI_EP_RDM,
       .protocol_version = PROTOCOL_VERSION,
-      .max_msg_size = LONGEST,
-      .max_order_raw_size = LONGEST,
+      .max_msg_size = LONGEST_MESSAGE,
+      .max_order_raw_size = LONGEST_MESSAGE,
       .max_order_war_size = EAGER_LIMIT,
-      .max_order_waw_size = LONGEST,
+      .max_order_waw_size = LONGEST_MESSAGE,
       .mem_tag_format =
           hints->ep_attr->mem_tag_format ? hints->ep_attr->mem_tag_format : 0xaaaaaaaaaaaaaaaa,  // any 64 bits
       .tx_ctx_cnt = 1,

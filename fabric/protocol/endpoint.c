@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "protocol/direct.h"
 #include "protocol/input.h"
 #include "protocol/match.h"
 
@@ -26,6 +27,8 @@ struct peer *endpoint_peer(struct endpoint *endpoint, const struct name *name) {
   peer->endpoint = endpoint;
   list_init(&peer->output.frames);
   list_init(&peer->offers);
+  list_init(&peer->replies.operations);
+  peer->direct = endpoint->is_direct && endpoint->is_direct(peer);
   for (int lane = 0; lane < LANES; lane++) list_init(&peer->unexpected[lane]);
   list_add(&endpoint->peers, &peer->node);
   map_add(&endpoint->by_id, peer);
@@ -47,6 +50,7 @@ void endpoint_begin_closing(struct endpoint *endpoint) {
   match_discard_all(endpoint);
   EACH(at, &endpoint->peers) {
     struct peer *peer = CONTAINER(at, struct peer, node);
+    if (has_transfers(peer) && !list_empty(&peer->replies.operations)) peer->wire->transfers->abort(peer->wire);
     if (peer->received > 0 || peer->output.last > 0 || peer->wire) {
       peer_wake(peer);
     } else {
@@ -67,7 +71,8 @@ void endpoint_destroy(struct endpoint *endpoint) {
 void peer_attach(struct peer *peer, struct wire *wire) {
   wire->peer = peer;
   peer->wire = wire;
-  peer->input = input_new();
+  peer->input = input_new(wire->transfers ? 0 : EAGER_LIMIT);
+  direct_rewind(peer);
   output_acknowledge(peer);
 }
 

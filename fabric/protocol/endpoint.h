@@ -24,7 +24,16 @@ struct route {
   struct link *link;
   uint64_t down_since, retry_at;
   unsigned attempts;        // since a link was last up
-  unsigned verbs_failures;  // since frames last came through
+  unsigned verbs_failures;  // since frames last came through; also those of the site's provider
+  bool asked;               // the directory, for the peer's address at the site's provider
+};
+
+// The replies that a peer is to send as transfers; see direct.h.
+struct replies {
+  struct list operations;  // in the order of their requests
+  struct list *next;       // the first with a chunk that has no receive on the present wire; NULL if there is none
+  size_t offset;           // of that chunk
+  uint64_t announced;      // no request up to this frame waits behind a transfer of ours
 };
 
 struct peer {
@@ -40,6 +49,8 @@ struct peer {
   size_t awaited;      // operations that await a frame of it
   bool write_refused;  // a chunk of its current WRITE was
   bool gone;           // it has closed its endpoint, or knows that we do
+  bool direct;         // it is usually reached by a wire with transfers
+  struct replies replies;
 
   struct wire *wire;    // NULL while there is none
   struct input *input;  // likewise
@@ -74,8 +85,9 @@ struct endpoint {
   struct list *queues[DIRECTIONS];  // of completed operations; any may be NULL
   struct counter *counters[DIRECTIONS];
 
-  size_t buffered, buffer_limit;  // copies of messages that had no credit
-  bool buffer_full;               // a send was refused for that, and none has been fetched since
+  size_t buffered, buffer_limit;               // copies of messages that had no credit
+  bool buffer_full;                            // a send was refused for that, and none has been fetched since
+  bool (*is_direct)(const struct peer *peer);  // for new peers; NULL: none is
   bool closing;
   struct statistics statistics;
 };

@@ -9,7 +9,13 @@ enum {
   CHUNK_LIMIT = 256 * KILOBYTE,    // longer transfers are split, so that a broken wire repeats little
   CREDIT_WINDOW = 512 * KILOBYTE,  // of a peer's unmatched eager messages, for each lane
   CREDIT_OVERHEAD = 128,           // what a message costs beyond its bytes
+
+  // For the peers of direct.h.
+  LONG_EAGER_LIMIT = 65 * KILOBYTE,  // up to here two copies cost less than a rendezvous
+  DIRECT_CHUNK = 8 * MEGABYTE,       // is pinned while it is transferred
 };
+
+#define LONGEST_MESSAGE ((size_t)1 << 40)
 
 enum frame_type {
   FRAME_ACK = 1,  // not numbered: nothing but `ack` and `freed`
@@ -30,6 +36,7 @@ enum frame_flag {
   FLAG_LAST = 4,     // the last chunk
   FLAG_REFUSED = 8,  // the region does not allow the access
   FLAG_ACK_NOW = 16,
+  FLAG_DIRECT = 32,  // CTS, READ and their DATA: see direct.h
 };
 
 // Untagged and tagged messages are matched and limited apart.

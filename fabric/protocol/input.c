@@ -1,30 +1,45 @@
 #include "protocol/input.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "protocol/atomic.h"
+#include "protocol/direct.h"
 #include "protocol/match.h"
 #include "protocol/rma.h"
 #include "protocol/send.h"
 
 enum {
-  INPUT_SIZE = EAGER_LIMIT + sizeof(struct frame),
   READS_IN_A_ROW = 64,  // then other peers have their turn
   ACK_EVERY = 64,       // frames
 };
 
 struct input {
   struct frame frame;
-  bool in_payload;    // of `frame`
-  size_t stored;      // of a bulk payload
-  size_t begin, end;  // of the bytes that have not been handled
+  bool in_payload;  // of `frame`
+  size_t stored;    // of a bulk payload
+  size_t end;       // of the bytes from a stream that have not been handled
+  size_t room;
   char bytes[];
 };
 
-enum step { NEEDS_BYTES, GOES_ON, INVALID };
+// Bytes that have not been handled.
+struct unread {
+  const char *bytes;
+  size_t size;
+};
 
-struct input *input_new(void) {
-  return allocate(sizeof(struct input), INPUT_SIZE);
+enum step { NEEDS_BYTES, AWAITS_TRANSFER, GOES_ON, INVALID };
+
+struct input *input_new(size_t payload) {
+  struct input *input = allocate(sizeof *input, sizeof(struct frame) + payload);
+  input->room = sizeof(struct frame) + payload;
+  return input;
+}
+
+static void skip(struct unread *unread, size_t size) {
+  unread->bytes += size;
+  unread->size -= size;
 }
 
 static bool repeated(const struct peer *peer) { return peer->input->frame.number <= peer->received; }
@@ -69,13 +84,20 @@ static enum step finish_frame(struct peer *peer, const void *payload) {
   return GOES_ON;
 }
 
-static enum step take_header(struct peer *peer) {
+static enum step take_header(struct peer *peer, struct unread *unread) {
   struct input *input = peer->input;
   struct frame *frame = &input->frame;
-  if (input->end - input->begin < sizeof *frame) return NEEDS_BYTES;
-  memcpy(frame, input->bytes + input->begin, sizeof *frame);
-  input->begin += sizeof *frame;
-  if (!frame_valid(frame) || frame->number > peer->received + 1 || !output_confirm(peer, frame)) return INVALID;
+  if (unread->size < sizeof *frame) return NEEDS_BYTES;
+  memcpy(frame, unread->bytes, sizeof *frame);
+  if (!frame_valid(frame) || frame->number > peer->received + 1) return INVALID;
+  const bool transfer = is_transfer(peer, frame);
+  if (direct_lent_through(peer, frame->ack) || (transfer && peer->wire->arrived == 0)) return AWAITS_TRANSFER;
+  if (!output_confirm(peer, frame)) return INVALID;
+  skip(unread, sizeof *frame);
+  if (transfer) {
+    peer->wire->arrived--;
+    return repeated(peer) ? INVALID : finish_frame(peer, NULL);
+  }
   if (frame->type == FRAME_BYE) peer->gone = peer->output.bye_ack_due = true;
   if (frame->type == FRAME_BYE_ACK) {
     peer->gone |= peer->output.bye_sent;
@@ -87,11 +109,11 @@ static enum step take_header(struct peer *peer) {
   return GOES_ON;
 }
 
-static enum step take_payload(struct peer *peer) {
+static enum step take_payload(struct peer *peer, struct unread *unread) {
   struct input *input = peer->input;
-  const char *bytes = input->bytes + input->begin;
+  const char *bytes = unread->bytes;
   const size_t wanted = input->frame.size - input->stored;
-  const size_t size = smaller(input->end - input->begin, wanted);
+  const size_t size = smaller(unread->size, wanted);
   if (frame_bulk(&input->frame)) {
     struct span rest;
     if (!bulk_target(peer, &rest)) return INVALID;
@@ -100,24 +122,43 @@ static enum step take_payload(struct peer *peer) {
   } else if (size < wanted) {
     return NEEDS_BYTES;
   }
-  input->begin += size;
+  skip(unread, size);
   return size < wanted ? NEEDS_BYTES : finish_frame(peer, bytes);
 }
 
-static void take_frames(struct peer *peer) {
-  struct input *input = peer->input;
+static enum step take_frames(struct peer *peer, struct unread *unread) {
   enum step step = GOES_ON;
-  while (step == GOES_ON && !peer->broken) step = input->in_payload ? take_payload(peer) : take_header(peer);
+  while (step == GOES_ON && !peer->broken) {
+    step = peer->input->in_payload ? take_payload(peer, unread) : take_header(peer, unread);
+  }
   if (step == INVALID) peer_break(peer);
-  input->end -= input->begin;
-  if (input->begin > 0) memmove(input->bytes, input->bytes + input->begin, input->end);
-  input->begin = 0;
+  return step;
+}
+
+// take_buffered handles the bytes from a stream. Their buffer grows for the first long eager message.
+static void take_buffered(struct peer *peer) {
+  struct input *input = peer->input;
+  struct unread unread = {input->bytes, input->end};
+  take_frames(peer, &unread);
+  if (unread.bytes != input->bytes) memmove(input->bytes, unread.bytes, unread.size);
+  input->end = unread.size;
+  if (input->in_payload && !frame_bulk(&input->frame) && input->frame.size > input->room) {
+    input->room = sizeof input->frame + LONG_EAGER_LIMIT;
+    peer->input = allocated(realloc(input, sizeof *input + input->room));
+  }
+}
+
+size_t input_take(struct peer *peer, const void *packet, size_t size) {
+  struct unread unread = {packet, size};
+  if (take_frames(peer, &unread) == NEEDS_BYTES && unread.size > 0) peer_break(peer);
+  if (output_pending(peer)) peer_wake(peer);
+  return peer->broken ? size : size - unread.size;
 }
 
 // next_read returns where the next bytes go, and the count that they add to.
 static size_t *next_read(const struct peer *peer, struct iovec *room) {
   struct input *input = peer->input;
-  *room = (struct iovec){input->bytes + input->end, INPUT_SIZE - input->end};
+  *room = (struct iovec){input->bytes + input->end, input->room - input->end};
   if (!frame_bulk(&input->frame)) return &input->end;
   struct span rest;
   if (input->in_payload && bulk_target(peer, &rest) && rest.size > 0) {
@@ -140,7 +181,7 @@ bool input_read(struct peer *peer) {
     if (size <= 0) break;
     got = true;
     *count += (size_t)size;
-    take_frames(peer);
+    take_buffered(peer);
     if ((size_t)size < room.iov_len || (!peer->input->in_payload && peer->output.ack_due)) break;
   }
   if (got && output_pending(peer)) peer_wake(peer);

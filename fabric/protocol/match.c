@@ -3,6 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "protocol/direct.h"
+
 enum { PART_ALIGNMENT = 8 };  // of messages that share a buffer
 
 struct message {
@@ -60,7 +62,7 @@ static void fetch(struct operation *receive, const struct message *message) {
                               .id = operation_await(receive, FRAME_DATA),
                               .length = receive->length,
                               .send = message->frame.id};
-  output_queue(message->peer, clear, &(struct span){0}, (struct lender){0});
+  direct_request(receive, clear);
 }
 
 static size_t prefetch_cost(const struct message *message) { return sizeof(struct operation) + message->frame.length; }

@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "protocol/endpoint.h"
+#include "protocol/direct.h"
 
 static enum direction direction_of(const struct request *request) {
   if (request->flags & FI_RECV) return RECEIVES;
@@ -90,6 +90,7 @@ struct operation *operation_awaiting(const struct peer *peer, uint64_t id, enum 
 
 void operation_answered(struct operation *operation) {
   operation->request.peer->awaited--;
+  list_remove(&operation->node);
   map_remove(&operation->endpoint->awaiting, operation->id);
   operation_release(operation);
 }
@@ -103,13 +104,13 @@ bool operation_data_target(const struct peer *peer, const struct frame *frame, s
 
 bool operation_data(struct peer *peer, const struct frame *frame) {
   struct operation *operation = operation_awaiting(peer, frame->id, FRAME_DATA);
-  if (!operation) return false;
+  if (!operation || !direct_agrees(operation, frame)) return false;
   if (frame->flags & FLAG_REFUSED) {
     operation->error = FI_EACCES;
   } else if (frame->flags & FLAG_LAST && operation->done + frame->size != operation->length) {
     return false;
   }
-  operation->done += frame->size;
+  operation->done += operation->asked ? direct_chunk(operation, operation->done) : frame->size;
   if (frame->flags & FLAG_LAST) operation_answered(operation);
   return true;
 }

@@ -22,7 +22,7 @@ struct request {
 
 struct operation {
   uint64_t id;       // first: its key while it awaits a frame
-  struct list node;  // among the posted or the completed ones
+  struct list node;  // among the posted or the completed ones, or the replies of its peer
   struct endpoint *endpoint;
   struct request request;
   struct operation *parent;  // the buffer for many messages that it has a part of
@@ -31,6 +31,7 @@ struct operation {
   size_t length, done;       // of what it receives
   size_t overflow;           // bytes of the message that did not fit
   size_t buffered;           // its share of endpoint.buffered
+  uint64_t asked;            // the number of its request, if the reply is direct; else 0
   enum frame_type awaits;
   int error;      // a positive code of libfabric
   bool internal;  // the program does not know of it

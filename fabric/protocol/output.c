@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "protocol/endpoint.h"
+#include "protocol/direct.h"
 
 enum {
   FRAME_WINDOW = 1024,  // unacknowledged frames at which operations are put off
@@ -24,36 +24,50 @@ static struct list *after(const struct output *output, const struct list *node) 
   return node->next == &output->frames ? NULL : node->next;
 }
 
-static void append(struct peer *peer, const struct frame *frame, const struct span *chunk, struct lender lender) {
-  const bool lent = lender.operation || lender.region;
-  struct outgoing *outgoing = allocate(sizeof *outgoing, lent ? 0 : chunk->size);
+static struct outgoing *add_outgoing(struct peer *peer, const struct frame *frame, size_t size, size_t copy) {
+  struct outgoing *outgoing = allocate(sizeof *outgoing, copy);
   outgoing->peer = peer;
-  outgoing->operation = lender.operation;
   outgoing->frame = *frame;
-  outgoing->frame.size = (uint32_t)chunk->size;
+  outgoing->frame.size = (uint32_t)size;
   outgoing->frame.number = ++peer->output.last;
+  list_add(&peer->output.frames, &outgoing->node);
+  if (!peer->output.next) peer->output.next = &outgoing->node;
+  peer_wake(peer);
+  return outgoing;
+}
+
+void output_append(struct peer *peer, const struct frame *frame, const struct span *payload, struct lender lender) {
+  const bool lent = lender.operation || lender.region;
+  struct outgoing *outgoing = add_outgoing(peer, frame, payload->size, lent ? 0 : payload->size);
+  outgoing->operation = lender.operation;
   if (lent) {
-    outgoing->payload = *chunk;
+    outgoing->payload = *payload;
   } else {
-    gather(outgoing->copy, chunk->size, chunk->parts, chunk->count);
+    gather(outgoing->copy, payload->size, payload->parts, payload->count);
   }
   if (lender.operation) lender.operation->references++;
   if (lender.region) list_add(lender.region, &outgoing->borrowed);
-  list_add(&peer->output.frames, &outgoing->node);
-  if (!peer->output.next) peer->output.next = &outgoing->node;
+}
+
+void output_send_then_copy(struct peer *peer, struct frame frame, const struct span *payload) {
+  frame.flags |= FLAG_LAST;
+  struct outgoing *outgoing = add_outgoing(peer, &frame, payload->size, payload->size);
+  outgoing->payload = *payload;
+  output_flush(peer);
+  gather(outgoing->copy, payload->size, payload->parts, payload->count);
+  outgoing->payload = (struct span){0};
 }
 
 void output_queue(struct peer *peer, struct frame frame, const struct span *payload, struct lender lender) {
   for (size_t offset = 0; !(frame.flags & FLAG_LAST); offset += CHUNK_LIMIT) {
     const struct span chunk = span_slice(payload, offset, CHUNK_LIMIT);
     if (offset + chunk.size == payload->size) frame.flags |= FLAG_LAST | (lender.operation ? FLAG_ACK_NOW : 0);
-    append(peer, &frame, &chunk, lender);
+    output_append(peer, &frame, &chunk, lender);
     if (frame.type == FRAME_WRITE) {
       frame.target.offset += chunk.size;
       frame.length -= chunk.size;
     }
   }
-  peer_wake(peer);
 }
 
 void output_revoke(struct list *region) {
@@ -61,6 +75,9 @@ void output_revoke(struct list *region) {
     struct outgoing *outgoing = CONTAINER(at, struct outgoing, borrowed);
     const struct output *output = &outgoing->peer->output;
     if (output->next == &outgoing->node && output->offset > 0) peer_break(outgoing->peer);
+    if (direct_lent_through(outgoing->peer, outgoing->frame.number)) {
+      outgoing->peer->wire->transfers->abort(outgoing->peer->wire);
+    }
     outgoing->frame.flags |= FLAG_REFUSED;
     outgoing->frame.size = 0;
     outgoing->payload = (struct span){0};
@@ -103,6 +120,7 @@ bool output_confirm(struct peer *peer, const struct frame *frame) {
     peer->endpoint->statistics.resent += output->written - output->acknowledged;
     output->written = output->acknowledged;
     output->resumed = true;
+    peer->replies.announced = output->acknowledged;
   }
   return true;
 }
@@ -111,13 +129,14 @@ bool output_confirm(struct peer *peer, const struct frame *frame) {
 static uint16_t control_due(const struct peer *peer) {
   const struct output *output = &peer->output;
   if (output->bye_ack_due) return FRAME_BYE_ACK;
-  if (peer->endpoint->closing && !output->bye_sent && peer_settled(peer)) return FRAME_BYE;
+  const bool listens = !peer->gone || !has_transfers(peer);  // such a wire stays when the peer has closed its end
+  if (peer->endpoint->closing && !output->bye_sent && peer_settled(peer) && listens) return FRAME_BYE;
   return output->ack_due ? FRAME_ACK : 0;
 }
 
 bool output_pending(const struct peer *peer) {
   const struct output *output = &peer->output;
-  if (peer->wire) return output->next || output->control_left > 0 || control_due(peer);
+  if (peer->wire) return output->next || output->control_left > 0 || control_due(peer) || direct_due(peer);
   return !peer->gone && (output->next || output->ack_due || peer->endpoint->closing);
 }
 
@@ -160,8 +179,28 @@ static bool write_control(struct peer *peer) {
   return written > 0;
 }
 
+// size_on_wire is that of a frame without a payload that goes as a transfer.
+static size_t size_on_wire(const struct peer *peer, const struct frame *frame) {
+  return sizeof *frame + (is_transfer(peer, frame) ? 0 : frame->size);
+}
+
+// start_transfer reports whether a frame may be written: its transfer, if it has one, has to begin first.
+static bool start_transfer(struct peer *peer, const struct outgoing *outgoing) {
+  const struct frame *frame = &outgoing->frame;
+  if (!is_transfer(peer, frame) || frame->number <= peer->output.transferred) return true;
+  const void *from = outgoing->payload.size > 0 ? outgoing->payload.parts[0].iov_base : outgoing->copy;
+  if (!peer->wire->transfers->send(peer->wire, from, frame->size, frame->number)) return false;
+  peer->output.transferred = frame->number;
+  peer->endpoint->statistics.bytes[peer->wire->kind] += frame->size;
+  return true;
+}
+
 // parts_of lists the bytes of a frame from an offset on, in at most 1 + SPAN_PARTS parts.
 static size_t parts_of(struct outgoing *outgoing, size_t offset, struct iovec *parts) {
+  if (is_transfer(outgoing->peer, &outgoing->frame)) {
+    parts[0] = (struct iovec){&outgoing->frame, sizeof outgoing->frame};
+    return 1;
+  }
   const size_t own = sizeof outgoing->frame + outgoing->frame.size - outgoing->payload.size;
   size_t count = 0;
   if (offset < own) parts[count++] = (struct iovec){(char *)&outgoing->frame + offset, own - offset};
@@ -175,27 +214,35 @@ static void advance(struct peer *peer, size_t written) {
   struct output *output = &peer->output;
   while (written > 0 && output->next) {
     const struct frame *frame = &outgoing_at(output->next)->frame;
-    const size_t step = smaller(written, sizeof *frame + frame->size - output->offset);
+    const size_t step = smaller(written, size_on_wire(peer, frame) - output->offset);
     if (output->offset == 0) told(peer);
     written -= step;
     output->offset += step;
-    if (output->offset < sizeof *frame + frame->size) return;
+    if (output->offset < size_on_wire(peer, frame)) return;
     output->written = frame->number;
     output->next = after(output, output->next);
     output->offset = 0;
   }
 }
 
+// write_frames splits no frame between packets, unless it is longer than one.
 static bool write_frames(struct peer *peer) {
   const struct output *output = &peer->output;
   struct iovec parts[BATCH_PARTS];
   size_t count = 0;
   size_t offset = output->offset;
+  size_t room = has_transfers(peer) ? peer->wire->transfers->packet_size : SIZE_MAX;
   for (struct list *at = output->next; at && count + 1 + SPAN_PARTS <= BATCH_PARTS; at = after(output, at)) {
-    if (offset == 0) stamp(peer, &outgoing_at(at)->frame);
-    count += parts_of(outgoing_at(at), offset, parts + count);
+    struct outgoing *outgoing = outgoing_at(at);
+    const size_t size = size_on_wire(peer, &outgoing->frame) - offset;
+    if (count > 0 && (size > room || !start_transfer(peer, outgoing))) break;
+    if (offset == 0) stamp(peer, &outgoing->frame);
+    count += parts_of(outgoing, offset, parts + count);
+    room -= smaller(room, size);
     offset = 0;
+    if (outgoing->frame.number > peer->replies.announced) peer->replies.announced = outgoing->frame.number;
   }
+  direct_post(peer);
   const size_t written = write_parts(peer, parts, count);
   advance(peer, written);
   return written > 0;
@@ -204,8 +251,10 @@ static bool write_frames(struct peer *peer) {
 bool output_flush(struct peer *peer) {
   const struct output *output = &peer->output;
   bool wrote = false;
+  direct_post(peer);
   while (peer->wire && !peer->broken) {
-    const bool frames = output->resumed && output->next && output->control_left == 0;
+    const bool frames =
+        output->resumed && output->next && output->control_left == 0 && start_transfer(peer, outgoing_at(output->next));
     if (!(frames ? write_frames(peer) : write_control(peer))) break;
     wrote = true;
   }
@@ -215,7 +264,7 @@ bool output_flush(struct peer *peer) {
 void output_rewind(struct peer *peer) {
   struct output *output = &peer->output;
   output->next = after(output, &output->frames);
-  output->offset = output->control_left = 0;
+  output->offset = output->control_left = output->transferred = 0;
   output->resumed = output->bye_sent = output->bye_ack_due = output->ack_due = false;
 }
 

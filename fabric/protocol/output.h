@@ -9,6 +9,7 @@ struct output {
   struct list *next;                     // to be written; NULL if all are
   size_t offset;                         // how much of it is
   uint64_t last, written, acknowledged;  // numbers: given out; on a wire in full; received by the peer
+  uint64_t transferred;                  // the last frame whose payload the present wire has got as a transfer
 
   struct frame control;  // one without a number
   size_t control_left;
@@ -24,6 +25,12 @@ struct lender {
 
 // output_queue sends a payload in as many frames as it takes.
 void output_queue(struct peer *peer, struct frame frame, const struct span *payload, struct lender lender);
+
+// output_append queues one frame.
+void output_append(struct peer *peer, const struct frame *frame, const struct span *payload, struct lender lender);
+
+// output_send_then_copy queues one frame, and copies its payload while that is on its way.
+void output_send_then_copy(struct peer *peer, struct frame frame, const struct span *payload);
 
 // output_revoke turns the frames that point into a region into refusals.
 void output_revoke(struct list *region);

@@ -1,5 +1,7 @@
 #include "protocol/rma.h"
 
+#include "protocol/direct.h"
+
 bool region_add(struct map *regions, struct region *region) {
   if (map_find(regions, region->key)) return false;
   list_init(&region->readers);
@@ -30,7 +32,7 @@ int rma_start(const struct request *request, uint64_t key, uint64_t offset) {
   if (request->flags & FI_READ) {
     frame.type = FRAME_READ;
     operation->length = frame.length;
-    output_queue(peer, frame, &(struct span){0}, (struct lender){0});
+    direct_request(operation, frame);
   } else {
     frame.type = FRAME_WRITE;
     const struct lender lender = {.operation = request->flags & FI_INJECT ? NULL : operation};
@@ -56,5 +58,5 @@ void rma_serve_read(struct peer *peer, const struct frame *frame) {
   struct region *region = region_locate(peer, frame, frame->length, FI_REMOTE_READ, &bytes);
   // A short reply is copied, so that a later write cannot get into it.
   const struct lender lender = {.region = region && bytes.size > EAGER_LIMIT ? &region->readers : NULL};
-  output_queue(peer, rma_reply(frame, region != NULL), &bytes, lender);
+  direct_reply(peer, frame, rma_reply(frame, region != NULL), &bytes, lender);
 }

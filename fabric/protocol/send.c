@@ -1,5 +1,7 @@
 #include "protocol/send.h"
 
+#include "protocol/direct.h"
+
 static struct frame envelope(const struct request *request, uint16_t type) {
   struct frame frame = {.type = type, .length = request->buffer.size, .message = {request->tag, request->cq_data}};
   if (request->flags & FI_TAGGED) frame.flags |= FLAG_TAGGED;
@@ -13,7 +15,11 @@ static bool send_eagerly(const struct request *request) {
   const uint32_t cost = (uint32_t)request->buffer.size + CREDIT_OVERHEAD;
   if (credit->spent - credit->returned + cost > CREDIT_WINDOW) return false;
   credit->spent += cost;
-  output_queue(request->peer, frame, &request->buffer, (struct lender){0});
+  if (request->buffer.size > EAGER_LIMIT) {
+    output_send_then_copy(request->peer, frame, &request->buffer);
+  } else {
+    output_queue(request->peer, frame, &request->buffer, (struct lender){0});
+  }
   return true;
 }
 
@@ -54,6 +60,9 @@ int send_message(const struct request *request) {
       if (!peer->wire) output_acknowledge(peer);  // credit may have been lost with the last wire
       return -FI_EAGAIN;
     }
+  } else if (peer->direct && request->buffer.size <= LONG_EAGER_LIMIT && send_eagerly(request)) {
+    operation_complete_now(peer->endpoint, request);
+    return 0;
   }
   offer(operation_new(peer->endpoint, request, 0));
   return 0;
@@ -64,7 +73,7 @@ bool send_cleared(struct peer *peer, const struct frame *frame) {
   if (!operation || frame->length > operation->request.buffer.size) return false;
   const struct span payload = span_slice(&operation->request.buffer, 0, frame->length);
   const struct frame reply = {.type = FRAME_DATA, .id = frame->id};
-  output_queue(peer, reply, &payload, (struct lender){.operation = operation});
+  direct_reply(peer, frame, reply, &payload, (struct lender){.operation = operation});
   operation_answered(operation);
   return true;
 }

@@ -5,6 +5,7 @@
 #include <sys/epoll.h>
 
 #include "protocol/input.h"
+#include "site/channel.h"
 #include "wire/pod.h"
 #include "wire/route.h"
 #include "wire/shm.h"
@@ -132,6 +133,7 @@ static bool answer(struct link *link) {
   if (other && other->state == AWAITS_ANSWER && endpoint->name.id < peer->name.id) return false;
   if (socket_hung_up(link->fd)) return false;  // the call that lost, if its greeting is read late
   if (other) link_close(other);
+  if (peer->wire) channel_close(peer);  // the peer has given up the site's provider
   peer->route.link = link;
   link->peer = peer;
 

@@ -6,6 +6,8 @@
 
 #include "base/settings.h"
 #include "protocol/input.h"
+#include "site/channel.h"
+#include "site/site.h"
 #include "wire/pod.h"
 #include "wire/route.h"
 #include "wire/socket.h"
@@ -105,14 +107,22 @@ static bool take_events(struct network *network, bool tick) {
 static bool serve(struct network *network, struct peer *peer) {
   bool worked = output_flush(peer);
   if (peer->broken) {
-    link_close(peer->route.link);
+    if (peer->route.link) {
+      link_close(peer->route.link);
+    } else {
+      channel_close(peer);
+    }
     worked = true;
   }
   if (!output_pending(peer)) {
     list_remove(&peer->ready);
-  } else if (!peer->route.link && clock_now() >= peer->route.retry_at) {
-    link_call(&network->links, peer);
-    worked = true;
+  } else if (!peer->wire && !peer->route.link && clock_now() >= peer->route.retry_at) {
+    if (route_kind(peer) == WIRE_SITE) {
+      site_call(peer);
+    } else {
+      link_call(&network->links, peer);
+      worked = true;
+    }
   }
   return worked;
 }
@@ -147,7 +157,7 @@ enum farewell network_farewell(const struct network *network) {
   enum farewell state = FINISHED;
   EACH(at, &network->links.endpoint->peers) {
     const struct peer *peer = CONTAINER(at, struct peer, node);
-    if (peer->gone && !peer->wire) continue;
+    if (peer->gone && (!peer->wire || (peer->wire->kind == WIRE_SITE && channel_finished(peer->wire)))) continue;
     if (!peer->gone && peer->wire) return CONNECTED;
     if (state != UNDELIVERED) state = peer->gone || peer_settled(peer) ? UNANSWERED : UNDELIVERED;
   }

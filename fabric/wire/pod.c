@@ -15,8 +15,7 @@ enum { LINE_LIMIT = 400 };
 static bool known;
 static uint64_t last_answer;
 
-// request returns the socket on which it has sent a line, or -1.
-static int request(const char *line) {
+int pod_request(const char *line) {
   const struct address to = address_abstract(settings()->pod);
   const struct timeval limit = {.tv_sec = 2};
   const int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -31,7 +30,7 @@ static int request(const char *line) {
 }
 
 static bool ask(void) {
-  const int fd = request("incarnation\n");
+  const int fd = pod_request("incarnation\n");
   if (fd < 0) return false;
   char answer[32] = "";
   (void)TEMP_FAILURE_RETRY(recv(fd, answer, sizeof answer - 1, 0));
@@ -61,7 +60,7 @@ void pod_warn(const char *format, ...) {
 
   char line[sizeof text + sizeof "warn \n"];
   (void)snprintf(line, sizeof line, "warn %s\n", text);
-  const int fd = *settings()->pod ? request(line) : -1;
+  const int fd = *settings()->pod ? pod_request(line) : -1;
   if (fd >= 0) {
     close(fd);
   } else {

@@ -3,6 +3,9 @@
 
 #include "base/base.h"
 
+// pod_request returns the socket on which it has sent a line, or -1.
+int pod_request(const char *line);
+
 // pod_incarnation tells the job's incarnation, which is 0 without lampause; false if there is no answer.
 bool pod_incarnation(uint64_t *incarnation);
 

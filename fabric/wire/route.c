@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/settings.h"
+#include "site/site.h"
 #include "wire/pod.h"
 
 enum {
@@ -15,8 +16,17 @@ enum {
   REPORT_AFTER = 60 * SECOND,
 };
 
+static bool shares_memory(const struct peer *peer) {
+  return settings()->shm && peer->name.ip == peer->endpoint->name.ip;
+}
+
+bool route_prefers_site(const struct peer *peer) {
+  return settings()->ofi && !shares_memory(peer) && peer->name.id != peer->endpoint->name.id;
+}
+
 enum wire_kind route_kind(const struct peer *peer) {
-  if (settings()->shm && peer->name.ip == peer->endpoint->name.ip) return WIRE_SHM;
+  if (shares_memory(peer)) return WIRE_SHM;
+  if (route_prefers_site(peer) && site_usable() && peer->route.verbs_failures < VERBS_TRIES) return WIRE_SITE;
   const bool only_bye = peer->endpoint->closing && peer_settled(peer);
   return settings()->rdma && !only_bye && peer->route.verbs_failures < VERBS_TRIES ? WIRE_VERBS : WIRE_SOCKET;
 }
@@ -44,6 +54,17 @@ void route_failed(struct peer *peer, int error) {
 void route_verbs_failed(struct peer *peer, const char *failure) {
   if (++peer->route.verbs_failures != VERBS_TRIES) return;
   pod_warn("an RDMA link stays down (%s) and falls back to sockets, which are slower; run lam doctor", failure);
+}
+
+void route_site_failed(struct peer *peer, const char *failure) {
+  if (++peer->route.verbs_failures != VERBS_TRIES) return;
+  pod_warn("the site's fabric stays down between two ranks (%s), so they fall back to sockets, which are slower",
+           failure);
+}
+
+void route_fall_back(struct peer *peer) {
+  peer->route.verbs_failures = VERBS_TRIES;
+  route_reset(peer);
 }
 
 void route_reset(struct peer *peer) {

@@ -4,8 +4,10 @@
 #include <sched.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <time.h>
 
 #include "base/settings.h"
+#include "site/site.h"
 #include "wire/pod.h"
 #include "wire/route.h"
 #include "wire/verbs_library.h"
@@ -14,7 +16,9 @@ enum {
   SPIN_POLLS = 64,  // idle polls before the processor is yielded
   SHORTEST_SLEEP = 20,
   LEAVE_SLEEP = 200,
-  LEAVE_TICKS = 30 * SECOND / TICK,  // without any link; time in checkpoints does not count
+  OPEN_SLEEP = 2 * MILLISECOND,
+  OPEN_POLLS = 150 * SECOND / OPEN_SLEEP,  // the supervisor answers within two minutes
+  LEAVE_TICKS = 30 * SECOND / TICK,        // without any link; time in checkpoints does not count
 };
 
 static struct {
@@ -40,6 +44,7 @@ void runtime_lock(void) {
 void runtime_unlock(void) { pthread_mutex_unlock(&runtime.lock); }
 
 static void close_wires(void) {
+  site_close();
   EACH(at, &runtime.networks) {
     struct network *network = CONTAINER(at, struct network, node);
     network_close(network);
@@ -70,6 +75,7 @@ static bool progress(void) {
     runtime.ticks++;
   }
   bool worked = verbs_poll();
+  worked |= site_progress(tick);
   EACH(at, &runtime.networks) worked |= network_progress(CONTAINER(at, struct network, node), tick);
   return worked;
 }
@@ -144,8 +150,19 @@ static void in_child(void) {
     list_remove(at);
   }
   verbs_forked();
+  site_forked();
   runtime.forked = true;
   runtime.wanted = false;
+  runtime_unlock();
+}
+
+// close_at_exit comes before the destructor of the site's library, which the thread must not call any more.
+static void close_at_exit(void) {
+  struct timespec limit;
+  clock_gettime(CLOCK_REALTIME, &limit);
+  limit.tv_sec++;  // a signal handler may call exit while its thread has the lock
+  if (runtime.forked || pthread_mutex_timedlock(&runtime.lock, &limit) != 0) return;
+  site_give_up();
   runtime_unlock();
 }
 
@@ -164,7 +181,21 @@ static void start(void) {
   if (settings()->rdma) ibv();  // the loader's lock is not to be taken under ours
   int error = lampause_register("the fabric", on_checkpoint, NULL) == 0 ? 0 : errno;
   if (!error) error = pthread_atfork(runtime_lock, runtime_unlock, in_child);
+  if (!error && settings()->ofi && atexit(close_at_exit) != 0) error = ENOMEM;
   runtime.start_error = error ? error : start_thread();
+}
+
+// await_site has the site's library loaded while MPI waits, as that changes the environment.
+static void await_site(void) {
+  bool opening = settings()->ofi;
+  for (unsigned polls = 0; opening && polls < OPEN_POLLS; polls++) {
+    usleep(OPEN_SLEEP);
+    runtime_lock();
+    runtime.tick_due = true;
+    runtime_progress();
+    opening = site_opening();
+    runtime_unlock();
+  }
 }
 
 int runtime_join(struct network *network, struct endpoint *endpoint) {
@@ -178,9 +209,11 @@ int runtime_join(struct network *network, struct endpoint *endpoint) {
     uint64_t incarnation = 0;
     pod_incarnation(&incarnation);  // which also shows the supervisor that MPI uses the fabric
     list_add(&runtime.networks, &network->node);
+    site_join(endpoint);
   }
   runtime_unlock();
   lampause_leave();
+  if (!error) await_site();
   return error;
 }
 
@@ -208,6 +241,7 @@ void runtime_leave(struct network *network) {
   if (!runtime.forked) {
     endpoint_begin_closing(network->links.endpoint);
     linger(network);
+    site_leave(network->links.endpoint);
     list_remove(&network->node);
     network_destroy(network);
     if (list_empty(&runtime.networks)) verbs_close();

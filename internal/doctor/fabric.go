@@ -11,11 +11,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/cpus"
+	"github.com/lampause/lampause/internal/fabriccheck"
 	"github.com/lampause/lampause/internal/host/companion"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
@@ -30,10 +30,10 @@ const (
 		"other network namespaces, unlike the kernel's own. LAM_FABRIC_DEVICE chooses the adapter"
 
 	// Exit codes of companion.FabricCheck.
-	noDevice     = 2 // also without libibverbs
+	noDevice     = fabriccheck.NoDevice
 	wrongSetting = 3
 
-	fabricMax = 15 * time.Second
+	fabricMax = fabriccheck.StepLimit
 	// lowMemlock is the kernel's default since 5.16, in bytes.
 	lowMemlock = 8 << 20
 )

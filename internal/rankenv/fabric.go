@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/host/companion"
+	"github.com/lampause/lampause/job"
 )
 
 // These names are the same in every pod, wherever lampause is installed.
@@ -21,7 +22,10 @@ const (
 // FabricVariable has FabricSocket, in the pods of a job with --fabric.
 const FabricVariable = "LAM_FABRIC_POD"
 
-const wireVariable = "LAM_FABRIC"
+const (
+	wireVariable         = "LAM_FABRIC"
+	siteProviderVariable = "LAM_FABRIC_PROVIDER"
+)
 
 // fabricSettings make MPI libraries use lampause's provider. They replace those of transports.go.
 func fabricSettings() vars {
@@ -65,6 +69,20 @@ func (v vars) selectFabric(t Target) {
 func (v vars) keepSitePorts(t Target) {
 	if ports := v["UCX_NET_DEVICES"]; t.Fabric != "" && strings.Contains(ports, ":") {
 		v["LAM_FABRIC_UCX"] = ports
+	}
+}
+
+// keepSiteProvider tells the provider which of libfabric's own the site has chosen, before MPI is given lampause's.
+func (v vars) keepSiteProvider(t Target) {
+	if t.Fabric != job.FabricOFI {
+		return
+	}
+	for _, name := range []string{
+		"OMPI_MCA_mtl_ofi_provider_include", "OMPI_MCA_opal_common_ofi_provider_include", "MPIR_CVAR_OFI_USE_PROVIDER", "I_MPI_OFI_PROVIDER", "FI_PROVIDER",
+	} {
+		if chosen := v[name]; chosen != "" && chosen != "lam" { // the last counts
+			v[siteProviderVariable] = chosen
+		}
 	}
 }
 

@@ -117,6 +117,7 @@ func (v vars) selectAgain(t Target) {
 }
 
 func (v vars) selectTransports(t Target) {
+	v.keepSiteProvider(t)
 	v.selectHydraInterface(t)
 	v.selectUCX(t)
 	v.selectLibfabric(t)

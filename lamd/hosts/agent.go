@@ -22,6 +22,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/doctor"
+	"github.com/lampause/lampause/internal/fabriccheck"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/paths"
@@ -53,7 +54,7 @@ func AgentMain(ctx context.Context, args []string, in io.Reader, out io.Writer, 
 }
 
 func converse(ctx context.Context, args []string, in io.Reader, out io.Writer, version string) int {
-	a := &agent{version: version, shipped: slices.Contains(args, Shipped), told: make(chan os.Signal, 1)}
+	a := &agent{version: version, shipped: slices.Contains(args, Shipped), told: make(chan os.Signal, 1), fabric: doctor.NewFabricEnd()}
 	defer a.undo()
 	requests := read(ctx, in)
 	look := time.NewTicker(lookEvery)
@@ -146,7 +147,7 @@ type agent struct {
 
 	probe  netprobe.Host
 	trial  trial.Host
-	fabric doctor.FabricEnd
+	fabric fabriccheck.End
 }
 
 func (a *agent) undo() {
@@ -171,7 +172,7 @@ func (a *agent) do(ctx context.Context, r request) (any, error) {
 	case doTry:
 		return with(r, func(o trial.Order) (trial.Answer, error) { return a.trial.Do(ctx, o) })
 	case doFabric:
-		return with(r, func(o doctor.FabricOrder) (doctor.FabricAnswer, error) { return a.fabric.Do(ctx, o), nil })
+		return with(r, func(o fabriccheck.Order) (fabriccheck.Answer, error) { return a.fabric.Do(ctx, o), nil })
 	case doListen:
 		return with(r, func(o listenOrder) (_ struct{}, err error) {
 			a.ports.close() // of a network that did not connect all hosts

@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"github.com/lampause/lampause/internal/doctor"
+	"github.com/lampause/lampause/internal/fabriccheck"
 	"github.com/lampause/lampause/internal/rankenv"
 )
 
@@ -25,10 +26,10 @@ func TryFabric(ctx context.Context, o Options) []Finding {
 func fabricSettings() []string { return rankenv.FabricSettings(os.Environ()) }
 
 func fabricBetween(ctx context.Context, hosts []*host) (all []Finding) {
-	ends := make([]doctor.FabricHost, len(hosts))
+	ends := make([]fabriccheck.Host, len(hosts))
 	for i, h := range hosts {
 		var lost error // after which the session must not be used
-		ends[i] = doctor.FabricHost{Name: h.entry.Host, Do: func(ctx context.Context, o doctor.FabricOrder) (a doctor.FabricAnswer) {
+		ends[i] = fabriccheck.Host{Name: h.entry.Host, Do: func(ctx context.Context, o fabriccheck.Order) (a fabriccheck.Answer) {
 			ctx, cancel := context.WithTimeout(ctx, lookMax)
 			defer cancel()
 			if lost == nil {

@@ -22,6 +22,24 @@ func (n *Node) RelayPairing(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		answer, err = n.cfg.Leader.Peers.PostPair(r.Context(), q)
 	}
+	passAnswer(w, answer, err)
+}
+
+// RelayFabric does the same for a podapi.FabricRequest.
+func (n *Node) RelayFabric(w http.ResponseWriter, r *http.Request) {
+	var q podapi.FabricRequest
+	err := nodeapi.ReadJSON(r, &q)
+	if err == nil {
+		err = n.agent.checkCaller(r, "fabric", job.PodID{Job: q.Job, Pod: q.From})
+	}
+	var answer io.ReadCloser
+	if err == nil {
+		answer, err = n.cfg.Leader.Peers.PostFabric(r.Context(), q)
+	}
+	passAnswer(w, answer, err)
+}
+
+func passAnswer(w http.ResponseWriter, answer io.ReadCloser, err error) {
 	if err != nil {
 		apierror.Write(w, err)
 		return

@@ -43,12 +43,23 @@ func (p *Peers) dialMember(ctx context.Context, _, host string) (net.Conn, error
 //
 // Expected errors: *apierror.Error.
 func (p *Peers) PostPair(ctx context.Context, q podapi.PairRequest) (io.ReadCloser, error) {
+	return p.postToPod(ctx, q.Host, PodPath(job.PodID{Job: q.Job, Pod: q.To}, podapi.PathPair), q)
+}
+
+// PostFabric does the same for a request to a pod's directory.
+//
+// Expected errors: *apierror.Error.
+func (p *Peers) PostFabric(ctx context.Context, q podapi.FabricRequest) (io.ReadCloser, error) {
+	return p.postToPod(ctx, q.Host, PodPath(job.PodID{Job: q.Job, Pod: q.To}, podapi.PathFabric), q)
+}
+
+func (p *Peers) postToPod(ctx context.Context, at netip.Addr, path string, q any) (io.ReadCloser, error) {
 	body, err := json.Marshal(q)
 	if err != nil {
 		return nil, fmt.Errorf("encode request: %w", err)
 	}
-	host := net.JoinHostPort(q.Host.WithZone("").String(), fmt.Sprint(p.Port)) // a zone is any text
-	url := "http://" + host + PodPath(job.PodID{Job: q.Job, Pod: q.To}, podapi.PathPair)
+	host := net.JoinHostPort(at.WithZone("").String(), fmt.Sprint(p.Port)) // a zone is any text
+	url := "http://" + host + path
 	answer, err := apierror.Do(ctx, p.pairing, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil && apierror.CodeOf(err) == "" {
 		return nil, apierror.New(apierror.Unavailable, "%w", err)

@@ -16,10 +16,15 @@ import (
 
 // listenFabric makes the socket for the provider, if the job has one.
 func (s *supervisor) listenFabric() (err error) {
+	cfg := fabric.Config{
+		Name: rankenv.FabricSocket + s.suffix, Warn: s.events.Warn, Incarnation: func() job.Incarnation { return s.currentHeader().Incarnation },
+	}
+	if s.spec.Spec.Fabric == job.FabricOFI {
+		s.directory = newDirectory(s, cfg)
+		cfg.Directory = s.directory.Serve
+	}
 	if s.spec.Spec.Fabric != "" {
-		s.fabric, err = fabric.Listen(fabric.Config{
-			Name: rankenv.FabricSocket + s.suffix, Warn: s.events.Warn, Incarnation: func() job.Incarnation { return s.currentHeader().Incarnation },
-		})
+		s.fabric, err = fabric.Listen(cfg)
 	}
 	return err
 }

@@ -103,6 +103,9 @@ func (s *supervisor) routes() http.Handler {
 	mux.HandleFunc("GET "+podapi.PathEvents, s.getEvents)
 	mux.HandleFunc("GET "+podapi.PathOutput, s.getOutput)
 	mux.HandleFunc("POST "+podapi.PathOutputAck, s.postOutputAck)
+	if s.directory != nil {
+		mux.HandleFunc("POST "+podapi.PathFabric, answerDirectory(s.directory))
+	}
 	s.standbyRoutes(mux)
 	return mux
 }

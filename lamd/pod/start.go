@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/fabriccheck"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
@@ -193,10 +194,10 @@ func inHostNetwork(dir string) bool {
 }
 
 // supervisorEnv is the environment of the supervisor: nothing of the job's, and
-// variables that debug the Go runtime if they are set.
+// variables that debug the Go runtime or admit to the network if they are set.
 func supervisorEnv() []string {
 	env := []string{"PATH=/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin", "HOME=/"}
-	for _, key := range []string{"GODEBUG", "GORACE", "GOTRACEBACK", kernel.WithoutEnv} {
+	for _, key := range append(fabriccheck.CredentialNames(), "GODEBUG", "GORACE", "GOTRACEBACK", kernel.WithoutEnv) {
 		if v := os.Getenv(key); v != "" {
 			env = append(env, key+"="+v)
 		}

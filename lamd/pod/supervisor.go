@@ -34,6 +34,7 @@ import (
 	"github.com/lampause/lampause/lamd/pod/fabric"
 	"github.com/lampause/lampause/lamd/pod/files"
 	"github.com/lampause/lampause/lamd/pod/hostnet"
+	"github.com/lampause/lampause/lamd/pod/internal/directory"
 	"github.com/lampause/lampause/lamd/pod/launch"
 	"github.com/lampause/lampause/lamd/pod/lease"
 	"github.com/lampause/lampause/lamd/pod/mpi"
@@ -77,9 +78,10 @@ type supervisor struct {
 	suffix  string           // then it ends the names of abstract sockets
 	frozen  atomic.Bool      // a checkpoint has begun, ever
 
-	consent *consent.Programs
-	fabric  *fabric.Server // nil unless the job has one
-	board   meter.Board    // progress of ops
+	consent   *consent.Programs
+	fabric    *fabric.Server       // nil unless the job has one
+	directory *directory.Directory // nil unless that is the site's
+	board     meter.Board          // progress of ops
 
 	end context.CancelCauseFunc
 
@@ -295,6 +297,9 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	if s.fabric != nil {
 		g.Go(func() error { return s.fabric.Run(ctx) })
 		g.Go(func() error { return s.watchFabric(ctx) })
+	}
+	if s.directory != nil {
+		g.Go(func() error { return s.directory.Run(ctx) })
 	}
 	if len(s.scriptOutputs()) > 0 {
 		g.Go(func() error { return s.stdio.ServeFlushesAt(ctx, stdio.FlushSocket+s.suffix) })

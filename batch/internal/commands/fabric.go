@@ -35,8 +35,8 @@ func (w *fabric) checkSettings(ctx context.Context) error {
 
 // Set implements pflag.Value.
 func (w *fabric) Set(v string) error {
-	if v != job.FabricRDMA && v != job.FabricSocket && v != "off" {
-		return errors.New("want rdma, socket or off")
+	if v != job.FabricOFI && v != job.FabricRDMA && v != job.FabricSocket && v != "off" {
+		return errors.New("want ofi, rdma, socket or off")
 	}
 	*w = fabric(v)
 	return nil
@@ -46,7 +46,7 @@ func (w *fabric) Set(v string) error {
 func (w *fabric) String() string { return string(*w) }
 
 // Type implements pflag.Value.
-func (w *fabric) Type() string { return "rdma|socket|off" }
+func (w *fabric) Type() string { return "ofi|rdma|socket|off" }
 
 // mpiLibrary is a value of mpirun's --mpi-library, as an absolute path.
 type mpiLibrary string
@@ -64,7 +64,7 @@ func (o *options) checkLibrary(getenv func(string) string) error {
 		return nil
 	}
 	if cmp.Or(string(o.fabric), getenv("LAM_FABRIC"), "off") == "off" {
-		return cmdline.Usage("--lam-mpi-library: needs --lam-fabric=rdma or --lam-fabric=socket")
+		return cmdline.Usage("--lam-mpi-library: needs --lam-fabric=ofi, rdma or socket")
 	}
 	if _, err := mpilib.FindSubstitute(string(o.mpiLibrary), getenv("LD_LIBRARY_PATH")); err != nil {
 		return cmdline.Usage("--lam-mpi-library %s: %v", o.mpiLibrary, err)

@@ -42,6 +42,20 @@ func (c *socketCall) decodeInterfaces() func() {
 	return nil
 }
 
+// hostView is the name that a thread takes while the site's libfabric looks for its adapters; see fabric/site/choice.c.
+// They are found by the real addresses of the present host, and closed before each checkpoint.
+const hostView = "lampause-host\n"
+
+// seesHost reports whether the caller has that name.
+func (c *socketCall) seesHost() bool {
+	var name []byte
+	err := c.Thread.AsInit(func() (err error) {
+		name, err = procfs.Read(c.Thread.ID, "comm")
+		return err
+	})
+	return err == nil && string(name) == hostView
+}
+
 // withPlace returns a function that commits the call, and answers it.
 func (c *socketCall) withPlace(answer func(*place, *socketCall)) func() {
 	return func() {

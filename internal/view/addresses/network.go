@@ -102,7 +102,9 @@ func (c *socketCall) decode() func() {
 			return c.tellUnixName
 		}
 	default:
-		return c.decodeInterfaces()
+		if answer := c.decodeInterfaces(); answer != nil && (c.NR == unix.SYS_SOCKET || !c.seesHost()) {
+			return answer
+		}
 	}
 	return nil
 }

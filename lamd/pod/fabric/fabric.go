@@ -3,7 +3,9 @@
 // A connection carries one line. "incarnation" is answered by that of the job, in decimal; the provider uses it to
 // drop the frames of ranks that were replaced. "warn TEXT" is for the user, and has no answer.
 //
-// That is version 1 of the protocol. A job keeps its provider over upgrades, so both lines stay served as they are.
+// After the line "directory" the connection stays, and carries the requests of lamd/pod/internal/directory.
+//
+// That is version 2 of the protocol. A job keeps its provider over upgrades, so these lines stay served as they are.
 // A later version adds lines; those that a supervisor does not know get no answer.
 package fabric
 
@@ -34,6 +36,8 @@ type Config struct {
 	Name        string // of the socket
 	Incarnation func() job.Incarnation
 	Warn        func(text string)
+	// Directory serves such a connection until ctx ends, and closes it. It may be nil.
+	Directory func(ctx context.Context, conn io.ReadWriteCloser)
 }
 
 // Server is the supervisor's side. Safe for concurrent use.
@@ -72,22 +76,34 @@ func (s *Server) Run(ctx context.Context) error {
 		}
 		slots <- struct{}{}
 		clients.Go(func() {
-			s.answer(ctx, conn)
-			<-slots
+			rest := s.answer(ctx, conn)
+			if <-slots; rest != nil {
+				s.cfg.Directory(ctx, rest)
+			}
 		})
 	}
 	return ctx.Err()
 }
 
-func (s *Server) answer(ctx context.Context, conn net.Conn) {
+// answer closes the connection, unless it returns the rest of it for the directory.
+func (s *Server) answer(ctx context.Context, conn net.Conn) (rest io.ReadWriteCloser) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	line, _ := bufio.NewReader(io.LimitReader(conn, longestLine)).ReadString('\n') // part of a warning is better than none
+	keep := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	in := bufio.NewReaderSize(conn, longestLine)
+	raw, _ := in.ReadSlice('\n') // part of a warning is better than none
+	line := string(raw)
+	if line == "directory\n" && s.cfg.Directory != nil && keep() {
+		return struct {
+			io.Reader
+			io.WriteCloser
+		}{in, conn}
+	}
 	if text, ok := strings.CutPrefix(line, "warn "); ok {
 		s.cfg.Warn(text)
 	} else if line == "incarnation\n" {
 		s.asked.Store(true)
 		_, _ = fmt.Fprintf(conn, "%d\n", s.cfg.Incarnation()) // the provider asks again
 	}
+	return nil
 }

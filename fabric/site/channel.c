@@ -1,0 +1,358 @@
+#include "site/channel.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "protocol/input.h"
+#include "wire/network.h"
+#include "wire/route.h"
+
+enum {
+  PACKET_WINDOW = 8,    // of the pool's packets, that one channel may be sending
+  TRANSFER_WINDOW = 4,  // receives that one channel may have posted
+
+  SILENCE_TICKS = 10 * SECOND / TICK,         // without any answer, after which a channel has failed
+  FAILURE_TICKS = 2 * SECOND / TICK,          // until a failure counts: the peer may have closed for a checkpoint
+  FAREWELL_TICKS = 100 * MILLISECOND / TICK,  // for the last packet to a peer that may have ended
+};
+
+// Each packet begins with this.
+struct head {
+  uint64_t key;     // of the receiver's channel; its token, if a greeting follows
+  uint32_t number;  // from 0. Packets may overtake each other
+  uint32_t posted;  // the tag after that of the last receive which the sender has posted
+};
+
+// The first packet of a side that has not heard of the other has this behind its head, up to the end of the address.
+struct site_greeting {
+  struct name from;
+  uint64_t to;
+  struct contact contact;
+};
+
+// A packet that cannot be read yet.
+struct held {
+  struct list node;
+  struct head head;
+  size_t begin, end;
+  char bytes[];
+};
+
+struct transfer {
+  struct work work;
+  struct list node;
+  uint64_t frame_number;  // of a send
+  bool done;
+  char discarded[];
+};
+
+struct channel {
+  uint64_t key;  // first: its key in a map
+  struct wire wire;
+  struct list node, watched;
+  fi_addr_t to;
+  uint64_t token;         // of the other side
+  uint32_t sent, read;    // packets
+  unsigned sending;       // packets of the pool
+  struct list held;       // by number
+  bool heard;             // the other side has the channel
+  struct list sends;      // transfers, from the oldest that is not done
+  struct list receives;   // likewise
+  unsigned receiving;     // their number
+  uint32_t posted;        // a tag has the receiver's number for the channel, and in its low byte a count
+  uint32_t tag, tag_end;  // of the next send, and of the first for which the other side has no receive
+  uint64_t acknowledged;  // frames, when it was opened
+  unsigned ticks;         // since the last packet, or since the failure
+  char *failure;
+};
+
+static struct {
+  uint64_t token;
+  const struct map *endpoints;
+  struct map by_key;
+  struct list all;
+  struct list watched;  // those that may wait for the other side
+  uint32_t count;       // since the provider was opened
+  bool lost;
+} channels = {.all = {&channels.all, &channels.all}, .watched = {&channels.watched, &channels.watched}};
+
+static struct channel *channel_of(const struct wire *wire) { return CONTAINER(wire, struct channel, wire); }
+static struct transfer *transfer_at(const struct list *node) { return CONTAINER(node, struct transfer, node); }
+static struct held *held_at(const struct list *node) { return CONTAINER(node, struct held, node); }
+
+static uint64_t key_for(uint64_t token, const struct name *from, const struct name *to) {
+  return token + from->id + 3 * to->id;
+}
+
+static uint32_t next_tag(uint32_t tag) { return (tag & ~(uint32_t)UINT8_MAX) | (uint8_t)(tag + 1); }
+
+static void fail(struct channel *channel, const char *failure) {
+  if (channel->failure) return;
+  channel->failure = allocated(strdup(failure));
+  channel->ticks = 0;
+  list_add(&channels.watched, &channel->watched);
+}
+
+static bool usable(const struct channel *channel) { return !channel->failure && !channels.lost; }
+
+static bool started(struct channel *channel, enum start start) {
+  if (start == REFUSED) fail(channel, provider_error());
+  if (!channel->watched.next) channel->ticks = 0;
+  list_add(&channels.watched, &channel->watched);
+  return start == STARTED;
+}
+
+static ssize_t send_packet(struct channel *channel, const void *head, size_t head_size, const struct iovec *parts,
+                           size_t count) {
+  const struct peer *peer = channel->wire.peer;
+  struct packet packet = {
+      channel->to, channel->key, head, head_size, parts, count, .confirmed = peer->gone || peer->output.bye_sent};
+  if (!started(channel, provider_send(&packet))) return 0;
+  channel->sent++;
+  channel->sending += packet.reported;
+  return (ssize_t)packet.size;
+}
+
+static ssize_t send_greeting(struct channel *channel, const struct iovec *parts, size_t count) {
+  const struct peer *peer = channel->wire.peer;
+  const struct {
+    struct head head;
+    struct site_greeting greeting;
+  } first = {{channel->token, 0, channel->posted},
+             {peer->endpoint->name, peer->name.id, {channels.token, *provider_address()}}};
+  return send_packet(channel, &first, sizeof first - (SITE_ADDRESS_LIMIT - provider_address()->size), parts, count);
+}
+
+static ssize_t channel_write(struct wire *wire, const struct iovec *parts, size_t count) {
+  struct channel *channel = channel_of(wire);
+  if (!usable(channel) || channel->sending == PACKET_WINDOW) return 0;
+  if (!channel->heard) return channel->sent == 0 ? send_greeting(channel, parts, count) : 0;
+  const struct head head = {key_for(channel->token, &wire->peer->endpoint->name, &wire->peer->name), channel->sent,
+                            channel->posted};
+  return send_packet(channel, &head, sizeof head, parts, count);
+}
+
+static bool start_transfer(struct channel *channel, struct transfer *transfer, struct list *list, uint64_t tag) {
+  transfer->work.owner = channel->key;
+  if (!started(channel, provider_transfer(&transfer->work, channel->to, tag))) {
+    free(transfer);
+    return false;
+  }
+  list_add(list, &transfer->node);
+  return true;
+}
+
+static bool channel_receive(struct wire *wire, void *to, size_t size) {
+  struct channel *channel = channel_of(wire);
+  if (!usable(channel) || channel->receiving == TRANSFER_WINDOW) return false;
+  struct transfer *transfer = allocate(sizeof *transfer, to ? 0 : size);
+  transfer->work = (struct work){.kind = RECEIVES_TRANSFER, .buffer = to ? to : transfer->discarded, .size = size};
+  if (!start_transfer(channel, transfer, &channel->receives, channels.token ^ channel->posted)) return false;
+  channel->receiving++;
+  channel->posted = next_tag(channel->posted);
+  return true;
+}
+
+static bool channel_send(struct wire *wire, const void *from, size_t size, uint64_t frame_number) {
+  struct channel *channel = channel_of(wire);
+  if (!usable(channel) || (uint8_t)channel->tag == (uint8_t)channel->tag_end) return false;
+  struct transfer *transfer = allocate(sizeof *transfer, 0);
+  transfer->work = (struct work){.kind = SENDS_TRANSFER, .buffer = (char *)from, .size = size};
+  transfer->frame_number = frame_number;
+  const uint32_t tag = (channel->tag_end & ~(uint32_t)UINT8_MAX) | (uint8_t)channel->tag;
+  if (!start_transfer(channel, transfer, &channel->sends, channel->token ^ tag)) return false;
+  channel->tag++;
+  if (wire->lent == 0) wire->lent = frame_number;
+  return true;
+}
+
+static void channel_abort(struct wire *wire) {
+  provider_close();
+  channels.lost = true;
+}
+
+static void free_channel(struct wire *wire) {
+  struct channel *channel = channel_of(wire);
+  if (!wire->peer->gone || !list_empty(&channel->sends) || !list_empty(&channel->receives)) channel_abort(wire);
+  if (wire->peer->output.acknowledged > channel->acknowledged) wire->peer->route.verbs_failures = 0;
+  if (channel->failure && channel->ticks >= FAILURE_TICKS) route_site_failed(wire->peer, channel->failure);
+  EACH(at, &channel->held) free(held_at(at));
+  EACH(at, &channel->sends) free(transfer_at(at));
+  EACH(at, &channel->receives) free(transfer_at(at));
+  list_remove(&channel->node);
+  list_remove(&channel->watched);
+  map_remove(&channels.by_key, channel->key);
+  free(channel->failure);
+  free(channel);
+}
+
+void channel_open(struct peer *peer, const struct contact *contact) {
+  static const struct transfers transfers = {SITE_PACKET_SIZE - sizeof(struct head), channel_receive, channel_send,
+                                             channel_abort};
+  _Static_assert(sizeof(struct head) + sizeof(struct frame) + LONG_EAGER_LIMIT <= SITE_PACKET_SIZE, "a frame fits");
+  struct channel *channel = allocate(sizeof *channel, 0);
+  channel->key = key_for(channels.token, &peer->name, &peer->endpoint->name);
+  channel->wire =
+      (struct wire){.kind = WIRE_SITE, .write = channel_write, .close = free_channel, .transfers = &transfers};
+  channel->token = contact->token;
+  channel->posted = ++channels.count << 8;
+  channel->acknowledged = peer->output.acknowledged;
+  list_init(&channel->held);
+  list_init(&channel->sends);
+  list_init(&channel->receives);
+  list_add(&channels.all, &channel->node);
+  map_add(&channels.by_key, channel);
+  if (!provider_add_peer(&contact->address, &channel->to)) fail(channel, provider_error());
+  route_reset(peer);
+  peer_attach(peer, &channel->wire);
+}
+
+void channel_close(struct peer *peer) {
+  peer->wire->close(peer->wire);
+  peer_detach(peer);
+}
+
+bool channel_finished(const struct wire *wire) {
+  const struct channel *channel = channel_of(wire);
+  return channel->failure || channel->ticks >= FAREWELL_TICKS || (channel->sending == 0 && !output_pending(wire->peer));
+}
+
+// read_packet returns how many bytes of the next packet the protocol has taken.
+static size_t read_packet(struct channel *channel, const struct head *head, const char *bytes, size_t size) {
+  channel->tag_end = head->posted;
+  const size_t taken = input_take(channel->wire.peer, bytes, size);
+  channel->read += taken == size;
+  return taken;
+}
+
+static void read_held(struct channel *channel) {
+  EACH(at, &channel->held) {
+    struct held *held = held_at(at);
+    if (held->head.number != channel->read) return;
+    held->begin += read_packet(channel, &held->head, held->bytes + held->begin, held->end - held->begin);
+    if (held->begin < held->end) return;
+    list_remove(at);
+    free(held);
+  }
+}
+
+static void hold(struct channel *channel, const struct head *head, const char *bytes, size_t size) {
+  struct held *held = allocate(sizeof *held, size);
+  held->head = *head;
+  held->end = size;
+  memcpy(held->bytes, bytes, size);
+  struct list *later = &channel->held;
+  while (later->previous != &channel->held && (int32_t)(held_at(later->previous)->head.number - head->number) > 0) {
+    later = later->previous;
+  }
+  list_add(later, &held->node);  // which puts it before that node
+}
+
+// take_greeting moves `bytes` behind a greeting, and returns the channel to its sender. A socket takes precedence.
+static struct channel *take_greeting(const char **bytes, const char *end) {
+  struct site_greeting greeting = {0};
+  const size_t fixed = offsetof(struct site_greeting, contact.address.bytes);
+  const size_t size = (size_t)(end - *bytes);
+  memcpy(&greeting, *bytes, smaller(size, sizeof greeting));
+  struct endpoint *endpoint = map_find(channels.endpoints, greeting.to);
+  const size_t address_size = greeting.contact.address.size;
+  if (!endpoint || address_size > SITE_ADDRESS_LIMIT || !fits(fixed, address_size, size)) return NULL;
+  memset(greeting.contact.address.bytes + address_size, 0, SITE_ADDRESS_LIMIT - address_size);
+  *bytes += fixed + address_size;
+  struct peer *peer = endpoint_peer(endpoint, &greeting.from);
+  if (!peer->wire && !peer->route.link) channel_open(peer, &greeting.contact);
+  const bool ours =
+      peer->wire && peer->wire->kind == WIRE_SITE && channel_of(peer->wire)->token == greeting.contact.token;
+  return ours ? channel_of(peer->wire) : NULL;
+}
+
+static void take_packet(const char *bytes, const char *end) {
+  struct head head;
+  if ((size_t)(end - bytes) < sizeof head) return;
+  memcpy(&head, bytes, sizeof head);
+  bytes += sizeof head;
+  struct channel *channel =
+      head.key == channels.token ? take_greeting(&bytes, end) : map_find(&channels.by_key, head.key);
+  if (!channel || channel->failure) return;
+  channel->heard = true;
+  channel->ticks = 0;
+  if (head.number == channel->read) bytes += read_packet(channel, &head, bytes, (size_t)(end - bytes));
+  if (bytes < end) {
+    hold(channel, &head, bytes, (size_t)(end - bytes));
+  } else {
+    read_held(channel);
+  }
+}
+
+// remove_done frees the transfers that are done, up to the first that is not, and returns their number.
+static unsigned remove_done(struct list *transfers) {
+  unsigned count = 0;
+  EACH(at, transfers) {
+    if (!transfer_at(at)->done) break;
+    list_remove(at);
+    free(transfer_at(at));
+    count++;
+  }
+  return count;
+}
+
+static void take_finished(struct work *work, bool failed) {
+  if (work->kind == RECEIVES_PACKET) {
+    if (!failed && channels.token) take_packet(work->buffer, work->buffer + work->size);
+    return;
+  }
+  struct channel *channel = map_find(&channels.by_key, work->owner);
+  if (!channel) return;  // it was closed with a packet on its way
+  if (failed) fail(channel, provider_error());
+  if (work->kind == SENDS_PACKET) channel->sending--;
+  if (work->kind == SENDS_PACKET || channel->failure) return;
+  CONTAINER(work, struct transfer, work)->done = true;
+  const unsigned arrived = remove_done(&channel->receives);
+  channel->receiving -= arrived;
+  channel->wire.arrived += arrived;
+  remove_done(&channel->sends);
+  channel->wire.lent = list_empty(&channel->sends) ? 0 : transfer_at(channel->sends.next)->frame_number;
+  channel->ticks = 0;
+  read_held(channel);
+}
+
+static bool awaits_answer(const struct channel *channel) {
+  const struct peer *peer = channel->wire.peer;
+  return !channel->heard || !list_empty(&peer->output.frames) || output_pending(peer) || peer->output.bye_sent;
+}
+
+static void watch_channel(struct channel *channel) {
+  channel->ticks++;
+  if (channel->wire.peer->gone) {
+    if (channel_finished(&channel->wire)) list_remove(&channel->watched);
+  } else if (channel->failure) {
+    if (channel->ticks >= FAILURE_TICKS) peer_break(channel->wire.peer);
+  } else if (!awaits_answer(channel)) {
+    list_remove(&channel->watched);
+  } else if (channel->ticks >= SILENCE_TICKS) {
+    fail(channel, "a peer has not answered for 10 s");
+  }
+}
+
+bool channels_progress(bool tick) {
+  const bool worked = provider_poll(take_finished);
+  if (tick && !worked) {
+    EACH(at, &channels.watched) watch_channel(CONTAINER(at, struct channel, watched));
+  }
+  return worked;
+}
+
+uint64_t channels_begin(const struct map *endpoints) {
+  channels.endpoints = endpoints;
+  channels.token = random_number() | 1;
+  return channels.token;
+}
+
+void channels_end(void) {
+  if (channels.count > 0) provider_close();
+  EACH(at, &channels.all) channel_close(CONTAINER(at, struct channel, node)->wire.peer);
+  channels.token = channels.count = 0;
+  channels.lost = false;
+}
+
+bool channels_lost(void) { return channels.lost; }
