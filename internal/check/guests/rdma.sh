@@ -21,7 +21,7 @@ dir=$(realpath "${1:?an unpacked kernel package}") root=$tmp/root
 . "$here/../e2e/testdata/guests.sh"
 [ -d "$dir/lib" ] || dir=$dir/usr
 begin_root
-add_modules virtio_pci virtio_net 9p 9pnet_virtio crc32_generic rdma_rxe tun veth macvlan inet_diag tcp_diag udp_diag unix_diag
+add_modules virtio_pci virtio_net 9p 9pnet_virtio crc32_generic rdma_rxe rdma_ucm tun veth macvlan inet_diag tcp_diag udp_diag unix_diag
 ln -s usr/lib64 "$root"
 ln -s ../usr/lib/x86_64-linux-gnu "$root/lib"
 cp -a /etc/{libibverbs.d,openmpi,alternatives,ld.so.cache} "$root/etc"

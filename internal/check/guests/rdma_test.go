@@ -21,6 +21,7 @@ func testRDMA(t *testing.T) {
 	program, script := filepath.Join(bin, "fabric"), filepath.Join(bin, "jobs.sh")
 	sources, _ := filepath.Glob("../../doctor/selftest/programs/mpicheck/*.c") // the pattern is valid
 	command(t, nil, append([]string{"mpicc.openmpi", "-O2", "-o", program}, sources...)...)
+	command(t, nil, "mpicc.openmpi", "-O2", "-o", filepath.Join(bin, "received"), "../e2e/testdata/received.c")
 	if err := progtest.Programs(t.Context(), "../../..", bin); err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +35,7 @@ func testRDMA(t *testing.T) {
 	}
 	text, err := os.ReadFile("testdata/rdma/jobs.sh")
 	text = fmt.Appendf(nil, "cases='%s' losses=%s settings=%s parts='%s' want='%s'\n%s",
-		cmp.Or(os.Getenv("RDMA_CASES"), "doctor losses link"), cmp.Or(os.Getenv("RDMA_LOSSES"), "10"), settings, parts, strings.TrimSpace(string(want)), text)
+		cmp.Or(os.Getenv("RDMA_CASES"), "doctor losses link ofi"), cmp.Or(os.Getenv("RDMA_LOSSES"), "10"), settings, parts, strings.TrimSpace(string(want)), text)
 	if err := errors.Join(err, os.WriteFile(script, text, 0o644)); err != nil {
 		t.Fatal(err)
 	}

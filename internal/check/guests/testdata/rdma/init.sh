@@ -14,7 +14,7 @@ echo 127.0.0.1 localhost >/etc/hosts
 for n in $(seq "$hosts"); do echo "10.9.0.$n h$n"; done >>/etc/hosts
 mkdir /home/user; chown user:user /home/user
 
-modprobe -a virtio_pci virtio_net 9pnet_virtio 9p tun crc32_generic rdma_rxe
+modprobe -a virtio_pci virtio_net 9pnet_virtio 9p tun crc32_generic rdma_rxe rdma_ucm
 while read -r tag path; do
 	mkdir -p "$path"
 	mount -t 9p -o ro,trans=virtio,cache=loose,msize=512000 "$tag" "$path"

@@ -28,6 +28,7 @@ has_received() { [ "$(received "$1")" -ge "$2" ]; }
 await_messages() { await has_received "$1" $(($(received "$1") + 50)); }
 partner() { user 'lam nodes' | awk '/^h[23] / && $6 != "-" { print $1 }'; }
 
+# start [FABRIC PROGRAM ARGUMENTS]
 # Without shared memory, the two survivors have to connect anew as well. Ranks poll, so daemons come first.
 # The hosts share no directory for a journal of files.
 start() {
@@ -35,8 +36,8 @@ start() {
 	rm -f /tmp/status /run/gate
 	: >/tmp/out
 	{
-		user "$settings LAM_FABRIC_STATS=1 LAM_FABRIC_SHM=0 mpirun --fabric rdma --ckpt-interval 1h --files seek -n 3 \
-			--launcher openmpi --oversubscribe --bind-to none --mca mpi_yield_when_idle 1 /usr/bin/nice fabric /run/gate $parts" >/tmp/out 2>/tmp/err
+		user "$settings LAM_FABRIC_STATS=1 LAM_FABRIC_SHM=0 mpirun --fabric ${1:-rdma} --ckpt-interval 1h --files seek -n 3 \
+			--launcher openmpi --oversubscribe --bind-to none --mca mpi_yield_when_idle 1 /usr/bin/nice ${2:-fabric} /run/gate ${3:-$parts}" >/tmp/out 2>/tmp/err
 		echo $? >/tmp/status
 	} &
 	await has 1 'ranks run' /tmp/out
@@ -94,6 +95,41 @@ case_link() {
 	has 2 'socket_bytes=[1-9].*verbs_bytes=[1-9]' /tmp/err || fail "not first verbs and then sockets"
 	! grep -q recover /tmp/err || fail "the link was taken for a node"
 	on "$host" 'ip link set eth1 up'
+}
+
+await_rounds() { await has $(($(grep -c '# round' /tmp/out) + $1)) '# round' /tmp/out; }
+received_kb() { echo $(($(on "$1" 'cat /sys/class/net/eth1/statistics/rx_bytes') / 1024)); }
+
+# The site's libfabric, with its provider verbs. Its queues take more locked memory than 8 MB.
+case_ofi() {
+	user 'lam halt --purge'
+	for h in h1 h2 h3; do on $h 'for p in $(pidof nc); do /usr/bin/prlimit --pid $p --memlock=unlimited; done'; done
+	ulimit -l unlimited
+	user "lam boot -H h1,h2,h3 --spares 1 $reach" || fail "no cluster"
+	id=0 want=$(printf '3 ranks run\nevery byte was right') settings="FI_OFI_RXM_RX_SIZE=128 FI_OFI_RXM_MSG_RX_SIZE=32 FI_OFI_RXM_MSG_TX_SIZE=32"
+	start ofi received 128
+	survivors=$(pidof received)
+	for loss in 1 2; do
+		for _ in 1 2 3; do
+			checkpoint
+			await_rounds 2
+		done
+		lost=$host host=h$((5 - ${host#h}))
+		echo "power off $lost"
+		await has "$loss" 'rolling back' /tmp/err
+		echo "power on $lost"
+		await has "$loss" recovered /tmp/err
+		await_rounds 7
+		echo "loss $loss: the port of $host has received $(received "$host") messages, and its link $(received_kb "$host") KB"
+		[ "$(received_kb "$host")" -ge $((6 * 2 * 128)) ] || fail "the adapter of $host has not carried the data"
+		for pid in $survivors; do kill -0 "$pid" || fail "rank $pid was not rolled back in place"; done
+		await on "$lost" 'for p in $(pidof nc); do /usr/bin/prlimit --pid $p --memlock=unlimited; done'
+		await user "lam grow --spare $reach $lost >/dev/null 2>&1"
+	done
+	user "lam drain $host" || fail "no move"
+	await_rounds 7
+	finish
+	has 3 'socket_bytes=0 .*ofi_bytes=[1-9]' /tmp/err || fail "not all messages went over the site's libfabric"
 }
 
 user "lam boot -H h1,h2,h3 --spares 1 $reach" || exit
