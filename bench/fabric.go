@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/internal/host/companion"
+	"github.com/lampause/lampause/job"
 )
 
 // FabricPart is the part of a Suite that compares the provider of mpirun --fabric with libfabric's own.
@@ -19,14 +20,15 @@ type FabricCounters struct {
 	SocketBytes int `json:"socket_bytes"`
 	SharedBytes int `json:"shm_bytes"`
 	VerbsBytes  int `json:"verbs_bytes"`
+	OFIBytes    int `json:"ofi_bytes"`
 }
 
 // SumFabricCounters reads the standard error of ranks.
 func SumFabricCounters(said string) (sum FabricCounters) {
 	for _, report := range strings.Split(said, "lampause fabric: ")[1:] {
 		var c FabricCounters
-		if _, err := fmt.Sscanf(report, "closings=%d resent=%d socket_bytes=%d shm_bytes=%d verbs_bytes=%d",
-			&c.Closings, &c.Resent, &c.SocketBytes, &c.SharedBytes, &c.VerbsBytes); err != nil {
+		if n, _ := fmt.Sscanf(report, "closings=%d resent=%d socket_bytes=%d shm_bytes=%d verbs_bytes=%d ofi_bytes=%d",
+			&c.Closings, &c.Resent, &c.SocketBytes, &c.SharedBytes, &c.VerbsBytes, &c.OFIBytes); n < 5 { // the library of an older job lacks the last
 			continue // a warning
 		}
 		sum.Endpoints++
@@ -35,15 +37,19 @@ func SumFabricCounters(said string) (sum FabricCounters) {
 		sum.SocketBytes += c.SocketBytes
 		sum.SharedBytes += c.SharedBytes
 		sum.VerbsBytes += c.VerbsBytes
+		sum.OFIBytes += c.OFIBytes
 	}
 	return sum
 }
 
-// Carried names what carried messages between nodes: "verbs", "sockets", "both" or "neither".
+// Carried names what carried messages between nodes: "verbs", "ofi", "sockets", "both" for sockets and one of those, or
+// "neither".
 func (c FabricCounters) Carried() string {
 	switch {
-	case c.VerbsBytes > 0 && c.SocketBytes > 0:
+	case c.VerbsBytes+c.OFIBytes > 0 && c.SocketBytes > 0:
 		return "both"
+	case c.OFIBytes > 0:
+		return job.FabricOFI
 	case c.VerbsBytes > 0:
 		return "verbs"
 	case c.SocketBytes > 0:

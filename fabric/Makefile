@@ -17,6 +17,7 @@ CHECKED := -g1 -Og -fno-sanitize-recover=all
 PROTOCOL := $(sort $(wildcard base/*.c protocol/*.c))
 LIBRARY := $(PROTOCOL) $(sort $(wildcard wire/*.c site/*.c ofi/*.c))
 SITE_DEVICE := $(addprefix site/,choice.c leftovers.c library.c provider.c)
+WORLD := test/test.c test/world.c test/site_world.c site/channel.c $(PROTOCOL)
 CHECK := check.c check_site.c
 HEADERS := $(wildcard *.h */*.h) $(COMPANION)/openmpi/abi.h
 OPENMPI := $(sort $(wildcard $(COMPANION)/openmpi/*.c))
@@ -41,8 +42,8 @@ $(OUT)/liblampause-fabric.so: $(LIBRARY) ofi/exports.map $(COMMON)
 $(OUT)/lam-fabric-check: $(CHECK) $(sort $(wildcard base/*.c wire/verbs*.c)) $(SITE_DEVICE) $(COMMON)
 	$(CC) $(FLAGS) $(CFLAGS) -o $@ $(filter %.c,$^) -ldl
 
-$(OUT)/cases $(OUT)/traffic: $(OUT)/%: test/%.c test/test.c test/world.c $(PROTOCOL) $(COMMON)
-	$(CC) $(FLAGS) $(CHECKED) -fsanitize=address,undefined -o $@ $(filter %.c,$^)
+$(OUT)/cases $(OUT)/traffic: $(OUT)/%: test/%.c $(WORLD) $(COMMON)
+	$(CC) $(FLAGS) $(CHECKED) -DDIRECT_CHUNK_KB=100 -fsanitize=address,undefined -o $@ $(filter %.c,$^)
 
 $(OUT)/provider-address $(OUT)/provider-thread: $(OUT)/provider-%: test/provider.c test/test.c $(LIBRARY) $(COMMON)
 	$(CC) $(FLAGS) $(CHECKED) -fsanitize=$*,undefined -Wno-tsan -o $@ $(filter %.c,$^) -ldl
@@ -50,7 +51,7 @@ $(OUT)/provider-address $(OUT)/provider-thread: $(OUT)/provider-%: test/provider
 $(OUT)/libibverbs.so.1: test/verbs.c $(COMMON)
 	$(CC) $(FLAGS) -g1 -Og -fPIC -shared -o $@ $<
 
-$(OUT)/fuzz: test/fuzz.c test/test.c test/world.c $(PROTOCOL) $(COMMON)
+$(OUT)/fuzz: test/fuzz.c $(WORLD) $(COMMON)
 	clang $(FLAGS) $(CHECKED) -fsanitize=fuzzer,address,undefined -o $@ $(filter %.c,$^)
 
 lint: $(ALL:%=tidy/%)

@@ -22,7 +22,7 @@ type Machine struct {
 	Cores int `json:"cores,omitempty"`
 	// CPUs lists those processors as in cpuset(7), such as "0-3,8". Empty: not known.
 	CPUs string `json:"cpus,omitempty"`
-	// RDMA lists links by which programs could talk without TCP, for people. Ranks need FabricRDMA.
+	// RDMA lists links by which programs could talk without TCP, for people. Ranks need FabricOFI or FabricRDMA.
 	RDMA []string `json:"rdma,omitempty"`
 	TCP  Speed    `json:"tcp,omitzero"` // between the hosts, as lam boot has measured it
 	// Limits are those of the daemon, above which ranks can have none. What is left out is

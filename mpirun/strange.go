@@ -10,6 +10,7 @@ import (
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/host/limits"
+	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
 )
 
@@ -43,7 +44,7 @@ func idleLinks(taken []control.Node, spec *job.Spec) []string {
 	if tcp := have[0].TCP; tcp != (job.Speed{}) {
 		text += fmt.Sprintf("; TCP had %v between the hosts when they were booted", tcp)
 	}
-	return []string{text + "; see " + job.Label{Batch: spec.BatchJob}.Either("--fabric", "--lam-fabric") + " rdma"}
+	return []string{text + "; see " + job.Label{Batch: spec.BatchJob}.Either("--fabric", "--lam-fabric") + " " + rankenv.FabricFor(have[0].RDMA[0])}
 }
 
 // spreads reports whether a job needs more than one of its nodes.

@@ -27,6 +27,8 @@ func TestStrange(t *testing.T) {
 		{"plain", []control.Node{node("n1", 4096), node("n2", 4096)}, job.Spec{Ranks: 8}, nil},
 		{"low limits", []control.Node{node("n1", 4096), node("n2", 100), node("n3", 100)}, job.Spec{Ranks: 8}, []string{"on n2, n3 are lower than in this shell: at most nofile (ulimit -n) 100"}},
 		{"InfiniBand", []control.Node{node("n1", 4096, ib), node("n2", 4096, ib)}, job.Spec{Ranks: 8}, []string{"TCP, not by " + ib + "; TCP had 12 us, 9400 Mbit/s"}},
+		{"an adapter of verbs", []control.Node{node("n1", 4096, ib), node("n2", 4096, ib)}, job.Spec{Ranks: 8}, []string{"see --fabric rdma"}},
+		{"Slingshot", []control.Node{node("n1", 4096, "Slingshot cxi0"), node("n2", 4096, "Slingshot cxi0")}, job.Spec{Ranks: 8}, []string{"see --fabric ofi"}},
 		{"within one node", []control.Node{node("n1", 4096, ib), node("n2", 4096, ib)}, job.Spec{Ranks: 4}, nil},
 		{"a rank on each", []control.Node{node("n1", 4096, ib), node("n2", 4096, ib)}, job.Spec{Ranks: 2, PPN: 1}, []string{ib}},
 		{"only one has it", []control.Node{node("n1", 4096, ib), node("n2", 4096)}, job.Spec{Ranks: 8}, nil},

@@ -3,6 +3,10 @@
 
 #include "base/base.h"
 
+#ifndef DIRECT_CHUNK_KB  // tests have small ones
+#define DIRECT_CHUNK_KB 8192
+#endif
+
 enum {
   PROTOCOL_VERSION = 1,
   EAGER_LIMIT = 16 * KILOBYTE,     // longer messages wait for their receive
@@ -11,8 +15,8 @@ enum {
   CREDIT_OVERHEAD = 128,           // what a message costs beyond its bytes
 
   // For the peers of direct.h.
-  LONG_EAGER_LIMIT = 65 * KILOBYTE,  // up to here two copies cost less than a rendezvous
-  DIRECT_CHUNK = 8 * MEGABYTE,       // is pinned while it is transferred
+  LONG_EAGER_LIMIT = 65 * KILOBYTE,           // up to here two copies cost less than a rendezvous
+  DIRECT_CHUNK = DIRECT_CHUNK_KB * KILOBYTE,  // is pinned while it is transferred
 };
 
 #define LONGEST_MESSAGE ((size_t)1 << 40)

@@ -6,7 +6,7 @@
 #include "protocol/atomic.h"
 #include "protocol/match.h"
 #include "protocol/send.h"
-#include "test/world.h"
+#include "test/site_world.h"
 
 enum { LONG = CHUNK_LIMIT + 5, FAULTS = 20 };
 
@@ -182,7 +182,9 @@ static void invalid_frames(void) {
       {.type = FRAME_ACK, .freed = {1}},
       {.type = FRAME_EAGER, .number = 2},
       {.type = FRAME_EAGER, .number = 1, .length = 1},
-      {.type = FRAME_EAGER, .number = 1, .size = EAGER_LIMIT + 1, .length = EAGER_LIMIT + 1},
+      {.type = FRAME_EAGER, .number = 1, .size = LONG_EAGER_LIMIT + 1, .length = LONG_EAGER_LIMIT + 1},
+      {.type = FRAME_READ, .number = 1, .flags = FLAG_DIRECT, .length = LONGEST_MESSAGE + 1},
+      {.type = FRAME_DATA, .number = 1, .id = 2, .flags = FLAG_DIRECT | FLAG_LAST | FLAG_REFUSED},
       {.type = FRAME_CTS, .number = 1, .send = 1, .length = LONG + 1},
       {.type = FRAME_CTS, .number = 1, .send = 2},
       {.type = FRAME_DATA, .number = 1, .id = 1},
@@ -227,6 +229,60 @@ static void closing(void) {
   }
 }
 
+// fresh_direct joins direct peers by channels, which do not break.
+static void fresh_direct(void) {
+  fresh(0);
+  world->has_site = sender->peer->direct = receiver->peer->direct = true;
+  while (!world->on_site) {
+    peer_break(sender->peer);
+    CHECK(send_with(FI_TAGGED, 9, 1) == 0);
+  }
+}
+
+static void start_read(uint64_t key) {
+  const struct request read = {
+      .peer = sender->peer, .buffer = span_of(sink, REGION_SIZE), .flags = FI_READ | FI_COMPLETION};
+  CHECK(rma_start(&read, key, 0) == 0);
+}
+
+static void direct_replies(void) {
+  fresh_direct();
+  size_t transfers = site_world_transfers();
+  CHECK(send_with(FI_TAGGED | FI_COMPLETION, 1, LONG_EAGER_LIMIT) == 0 && outcome(sender) == 0);  // with no receive
+  CHECK(send_with(FI_TAGGED | FI_COMPLETION, 2, LONG) == 0 && post(FI_TAGGED, 2, 2 * (size_t)DIRECT_CHUNK) == 0);
+  CHECK(outcome(receiver) == FI_ETRUNC && outcome(sender) == 0 && site_world_transfers() == transfers + 2);
+  CHECK(has_pattern(sink, 1, 2 * (size_t)DIRECT_CHUNK) && sink[2 * (size_t)DIRECT_CHUNK] == 0);
+  start_read(REGION_KEY + 1);
+  CHECK(outcome(sender) == FI_EACCES && world->on_site);
+  memcpy(receiver->memory, source, REGION_SIZE);
+  start_read(REGION_KEY);
+  CHECK(outcome(sender) == 0 && has_pattern(sink, 1, REGION_SIZE));
+}
+
+// No transfer touches memory that the program has taken back, by closing its region or its endpoint.
+static void direct_replies_withdrawn(void) {
+  fresh_direct();
+  char *memory = pattern(1, REGION_SIZE);
+  struct region region = {.key = 1, .start = (uintptr_t)memory, .size = REGION_SIZE, .access = FI_REMOTE_READ};
+  CHECK(region_add(&receiver->regions, &region));
+  start_read(1);
+  while (receiver->peer->wire->lent == 0) world_step(world);
+  region_remove(&receiver->regions, &region);
+  free(memory);
+  CHECK(outcome(sender) == FI_EACCES);
+
+  fresh_direct();
+  memory = pattern(0, LONG);
+  CHECK(send_with(FI_TAGGED | FI_COMPLETION, 1, LONG) == 0);
+  match_receive(&receiver->endpoint,
+                &(struct request){.buffer = span_of(memory, LONG), .flags = FI_RECV | FI_TAGGED, .tag = 1});
+  while (sender->peer->wire->lent == 0) world_step(world);
+  endpoint_begin_closing(&receiver->endpoint);
+  free(memory);
+  for (int steps = 0; !receiver->peer->gone; world_step(world)) CHECK(steps++ < 100 * 1000);
+  CHECK(rank_take(sender, &done) && done.error == 0);
+}
+
 int main(void) {
   source = pattern(1, REGION_SIZE);
   RUN(truncation);
@@ -240,6 +296,8 @@ int main(void) {
   RUN(invalid_frames);
   RUN(messages_without_credit);
   RUN(closing);
+  RUN(direct_replies);
+  RUN(direct_replies_withdrawn);
   world_free(world);
   return 0;
 }

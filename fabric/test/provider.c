@@ -243,7 +243,8 @@ static void closing_delivers(void) {
 
 int main(void) {
   struct fid_fabric *fabric = NULL;
-  start_supervisor();
+  const bool has_directory = getenv("LAM_FABRIC_POD");  // for LAM_FABRIC=ofi, the caller runs the real one
+  if (!has_directory) start_supervisor();
   own_descriptors = descriptors() + 2;
   if (fi_getinfo(fi_version(), NULL, NULL, 0, &(struct fi_info){.caps = FI_HMEM}, &info) != -FI_ENODATA) return 1;
   CHECK(fi_getinfo(fi_version(), NULL, NULL, 0, NULL, &info) == 0 && fi_fabric(info->fabric_attr, &fabric, NULL) == 0);
@@ -252,8 +253,8 @@ int main(void) {
   lock_page();
   RUN(threads_and_checkpoints);
   RUN(progress_without_calls);
-  RUN(child_holds_nothing);
-  RUN(strangers);
+  if (!has_directory) RUN(child_holds_nothing);  // it keeps the sockets of the site's provider
+  if (!has_directory) RUN(strangers);
   RUN(crowd);
   RUN(closing_delivers);
   struct fid *const rest[] = {&ranks[0].queue->fid, &ranks[1].queue->fid, &vector->fid, &domain->fid, &fabric->fid};

@@ -1,5 +1,6 @@
 // traffic FIRST LAST: for each of these seeds, random traffic over a faulty wire. Every message arrives
-// once, whole and in order, and every remote access takes effect once.
+// once, whole and in order, and every remote access takes effect once. With an odd seed the peers are
+// direct ones, and mostly joined by channels.
 #include <rdma/fi_domain.h>
 #include <stdlib.h>
 #include <string.h>
@@ -7,7 +8,7 @@
 #include "protocol/atomic.h"
 #include "protocol/match.h"
 #include "protocol/send.h"
-#include "test/world.h"
+#include "test/site_world.h"
 
 enum { MESSAGES = 200, ACCESSES = 30, TAGS = 3, MOST_STEPS = 5 * 1000 * 1000 };
 
@@ -28,7 +29,9 @@ struct program {
 
 static size_t sizes[TAGS][MESSAGES];
 
-static size_t random_size(void) {
+static size_t random_size(bool direct) {
+  static const size_t direct_edges[] = {LONG_EAGER_LIMIT, DIRECT_CHUNK, (size_t)5 * DIRECT_CHUNK};
+  if (direct && below(10) == 0) return direct_edges[below(COUNT(direct_edges))] + below(3) - 1;
   static const size_t edges[] = {1, EAGER_LIMIT, EAGER_LIMIT, CHUNK_LIMIT, (size_t)2 * CHUNK_LIMIT};
   if (below(30) == 0) return edges[below(COUNT(edges))] + below(3) - 1;
   return below(below(2) ? 100 : EAGER_LIMIT + 2000);
@@ -41,6 +44,7 @@ static struct request request_for(const struct program *program, uint64_t flags,
   const struct iovec parts[] = {{buffer->bytes, cut}, {NULL, 0}, {buffer->bytes + cut, size - cut}};
   struct request request = {.peer = program->rank->peer, .context = buffer, .flags = flags | FI_COMPLETION};
   CHECK(span_from(&request.buffer, parts, COUNT(parts)));
+  if (request.peer->direct && below(4) > 0) request.buffer = span_of(buffer->bytes, size);
   return request;
 }
 
@@ -113,12 +117,14 @@ static bool finished(const struct program *program) {
   return program->accesses == ACCESSES && program->open == 0;
 }
 
-static void traffic(void) {
+static void traffic(bool direct) {
   struct world *world = world_new(10 + below(20));
+  const size_t transfers = site_world_transfers();
+  world->has_site = world->ranks[0].peer->direct = world->ranks[1].peer->direct = direct;
   struct program programs[2];
   for (int i = 0; i < 2; i++)
     programs[i] = (struct program){.rank = &world->ranks[i], .receives_from = below(2) * below(8000)};
-  for (int i = 0; i < TAGS * MESSAGES; i++) sizes[i % TAGS][i / TAGS] = random_size();
+  for (int i = 0; i < TAGS * MESSAGES; i++) sizes[i % TAGS][i / TAGS] = random_size(direct);
   for (size_t step = 0; !finished(&programs[0]) || !finished(&programs[1]); step++) {
     CHECK(step < MOST_STEPS);
     struct program *program = &programs[below(2)];
@@ -136,7 +142,7 @@ static void traffic(void) {
     CHECK(list_empty(&rank->endpoint.unexpected[LANE_TAGGED]) && list_empty(&rank->endpoint.unexpected[LANE_UNTAGGED]));
     CHECK(rank->endpoint.statistics.resent > 0);
   }
-  CHECK(world->lost > 0 && world->repeated > 0 && world->breaks > 0);
+  CHECK(world->breaks > 0 && (direct ? site_world_transfers() > transfers : world->lost > 0 && world->repeated > 0));
   world_free(world);
 }
 
@@ -144,7 +150,7 @@ int main(int argc, char **argv) {
   CHECK(argc == 3);
   for (uint64_t seed = strtoull(argv[1], NULL, 10); seed <= strtoull(argv[2], NULL, 10); seed++) {
     begin("traffic", seed);
-    traffic();
+    traffic(seed % 2);
   }
   return 0;
 }

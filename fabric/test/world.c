@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "protocol/input.h"
+#include "test/site_world.h"
 
 enum { IN_FLIGHT = 64 * KILOBYTE, ROOM = 4 * CHUNK_LIMIT, MOST_STEPS = 1000 * 1000 };
 
@@ -84,6 +85,7 @@ struct world *world_new(size_t faults) {
     endpoint_init(&rank->endpoint, &rank->regions, BUFFER_LIMIT);
     list_init(&rank->completed);
     for (int j = 0; j < DIRECTIONS; j++) rank->endpoint.queues[j] = &rank->completed;
+    rank->endpoint.name.id = i;
     rank->peer = endpoint_peer(&rank->endpoint, &(struct name){.id = 1 - i});
     peer_attach(rank->peer, &rank->wire);
   }
@@ -91,6 +93,8 @@ struct world *world_new(size_t faults) {
 }
 
 static void cut(struct world *world) {
+  if (world->on_site) site_world_cut();
+  world->on_site = false;
   for (int i = 0; i < 2; i++) {
     struct rank *rank = &world->ranks[i];
     peer_detach(rank->peer);
@@ -111,25 +115,37 @@ void world_free(struct world *world) {
   free(world);
 }
 
+static void connect_ranks(struct rank *caller) {
+  struct world *world = caller->world;
+  world->on_site = world->on_site || (world->has_site && below(4) > 0);
+  if (world->on_site) {
+    site_world_connect(caller);
+  } else {
+    for (int i = 0; i < 2; i++) peer_attach(world->ranks[i].peer, &world->ranks[i].wire);
+  }
+}
+
 // Like the network, world_step serves only a peer that is ready, and connects only on demand.
 void world_step(struct world *world) {
   struct rank *rank = &world->ranks[below(2)];
   struct peer *peer = rank->peer;
-  if (peer->wire) input_read(peer);
+  if (world->has_site && site_world_step()) cut(world);
+  if (peer->wire && !world->on_site) input_read(peer);
   if (below(50) == 0) endpoint_acknowledge(&rank->endpoint);
   if (peer->ready.next) {
     output_flush(peer);
     if (!output_pending(peer)) {
       list_remove(&peer->ready);
     } else if (!peer->wire) {
-      for (int i = 0; i < 2; i++) peer_attach(world->ranks[i].peer, &world->ranks[i].wire);
+      connect_ranks(rank);
     }
   }
-  if (peer->broken || fault(world, &world->breaks)) cut(world);
+  CHECK(!world->on_site || !peer->broken || peer->gone);  // a channel loses and repeats nothing
+  if (peer->broken || ((!world->on_site || below(4) == 0) && fault(world, &world->breaks))) cut(world);
 }
 
 static bool busy(const struct rank *rank) {
-  return held(&rank->incoming) > 0 || output_pending(rank->peer) ||
+  return held(&rank->incoming) > 0 || (rank->world->has_site && site_world_busy()) || output_pending(rank->peer) ||
          (!rank->peer->gone && !list_empty(&rank->peer->output.frames));
 }
 

@@ -29,6 +29,8 @@ struct world {
   struct rank ranks[2];
   size_t faults;  // of each kind, in a thousand
   size_t lost, repeated, breaks;
+  bool has_site;  // most connections are those of site_world.h
+  bool on_site;   // the present one is
 };
 
 struct world *world_new(size_t faults);

@@ -20,6 +20,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/lampause/lampause/lamd/nodelink"
 )
 
 // Status of a Result.
@@ -86,6 +88,7 @@ func Run(ctx context.Context, c Config) []Result {
 	if !UsesHostNetwork(kinds) {
 		all = append(all, Tun(), jobNetwork())
 	}
+	all = append(all, checkSite(ctx, nodelink.RDMA())...)
 	all = append(all, programs(ctx)...)
 	return append(all, mpiccOwner(ctx)...)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/lampause/lampause/internal/cpus"
 	"github.com/lampause/lampause/internal/fabriccheck"
 	"github.com/lampause/lampause/internal/host/companion"
+	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
 )
@@ -40,7 +41,7 @@ const (
 
 // fabric connects two queue pairs from the caller's namespaces. Only --fabric rdma needs that.
 func fabric(ctx context.Context) Result {
-	links := nodelink.RDMA()
+	links := slices.DeleteFunc(nodelink.RDMA(), func(link string) bool { return rankenv.FabricFor(link) != job.FabricRDMA })
 	program, err := companion.Find(companion.FabricCheck)
 	if _, lacks := companion.Find(companion.FabricLibrary); cmp.Or(err, lacks) != nil {
 		if len(links) == 0 {
@@ -50,6 +51,9 @@ func fabric(ctx context.Context) Result {
 	}
 	locked := unix.Rlimit{Cur: unix.RLIM_INFINITY}
 	_ = unix.Getrlimit(unix.RLIMIT_MEMLOCK, &locked) // the resource exists
+	if others := nodelink.RDMA(); len(links) == 0 && len(others) > 0 {
+		return Result{Check: checkFabric, Status: OK, Detail: "not tried: --fabric rdma cannot drive " + others[0]}
+	}
 	return tryFabric(ctx, program, len(links) > 0, locked.Cur)
 }
 
@@ -107,7 +111,9 @@ func cores() int {
 	return len(all.Parts(job.Core))
 }
 
-// HasFabric reports whether the results of Run show a working RDMA port.
+// HasFabric reports whether the results of Run show a working RDMA port, or a working provider of the site.
 func HasFabric(all []Result) bool {
-	return slices.ContainsFunc(all, func(r Result) bool { return r.Check == checkFabric && strings.Contains(r.Detail, "carry data") })
+	return slices.ContainsFunc(all, func(r Result) bool {
+		return (r.Check == checkFabric || r.Check == checkSiteFabric) && strings.Contains(r.Detail, "carry data")
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -29,32 +30,40 @@ func FabricBetween(ctx context.Context, hosts []fabriccheck.Host, settings []str
 	if len(hosts) < 2 {
 		return nil
 	}
+	pairs := tryPairs(hosts, func(p *fabriccheck.Pair) { p.TryVerbs(ctx, settings) })
+	if !slices.ContainsFunc(pairs, func(p fabriccheck.Pair) bool { return !p.Last[0].Absent || !p.Last[1].Absent }) {
+		return nil
+	}
+	return reportPairs(pairs, Result{Check: CheckFabricHosts, Cure: cureFabricHosts})
+}
+
+// tryPairs has each host try something with the next.
+func tryPairs(hosts []fabriccheck.Host, try func(*fabriccheck.Pair)) []fabriccheck.Pair {
 	pairs := make([]fabriccheck.Pair, len(hosts)-1)
 	for first := range 2 { // a host has one end at a time
 		var wg sync.WaitGroup
 		for i := first; i < len(pairs); i += 2 {
 			pairs[i].Hosts = [2]fabriccheck.Host(hosts[i:])
-			wg.Go(func() { pairs[i].TryVerbs(ctx, settings) })
+			wg.Go(func() { try(&pairs[i]) })
 		}
 		wg.Wait()
 	}
-	var all []Result
-	absent := true
+	return pairs
+}
+
+// reportPairs returns a warning with the check and cure of r for each pair that has failed, or else one result.
+func reportPairs(pairs []fabriccheck.Pair, r Result) (all []Result) {
 	for _, p := range pairs {
-		absent = absent && p.Last[0].Absent && p.Last[1].Absent
 		if p.Failed() {
-			all = append(all, Result{Check: CheckFabricHosts, Status: Warn, Detail: p.Describe(), Cure: cureFabricHosts})
+			all = append(all, Result{Check: r.Check, Status: Warn, Detail: p.Describe(), Cure: r.Cure})
 		}
 	}
-	switch {
-	case absent:
-		return nil
-	case len(all) > 0:
+	if len(all) > 0 {
 		return all
 	}
-	detail := fmt.Sprintf("%s and %s exchange data", hosts[0].Name, hosts[1].Name)
-	if len(hosts) > 2 {
-		detail = fmt.Sprintf("each of %d hosts exchanges data with the next", len(hosts))
+	detail := fmt.Sprintf("%s and %s exchange data", pairs[0].Hosts[0].Name, pairs[0].Hosts[1].Name)
+	if len(pairs) > 1 {
+		detail = fmt.Sprintf("each of %d hosts exchanges data with the next", len(pairs)+1)
 	}
-	return []Result{{Check: CheckFabricHosts, Status: OK, Detail: detail}}
+	return []Result{{Check: r.Check, Status: OK, Detail: detail}}
 }

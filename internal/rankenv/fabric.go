@@ -27,6 +27,15 @@ const (
 	siteProviderVariable = "LAM_FABRIC_PROVIDER"
 )
 
+// FabricFor returns the value of --fabric that can drive a link of job.Machine.RDMA. lampause's own verbs code needs reliable
+// connections of InfiniBand or RoCE.
+func FabricFor(link string) string {
+	if matches(link, "InfiniBand *", "RDMA over Ethernet *") {
+		return job.FabricRDMA
+	}
+	return job.FabricOFI
+}
+
 // fabricSettings make MPI libraries use lampause's provider. They replace those of transports.go.
 func fabricSettings() vars {
 	return vars{

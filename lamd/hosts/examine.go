@@ -11,6 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
 )
 
@@ -95,7 +96,7 @@ func (b *boot) examine(ctx context.Context, h *host) (all []Finding, fits bool) 
 		all = append(all, finding(h, checkFit, err))
 	}
 	if len(h.facts.RDMA) > 0 {
-		say("RDMA", doctor.OK, strings.Join(h.facts.RDMA, "; ")+"; only for jobs with --fabric rdma", "")
+		say("RDMA", doctor.OK, strings.Join(h.facts.RDMA, "; ")+"; only for jobs with --fabric "+rankenv.FabricFor(h.facts.RDMA[0]), "")
 	}
 	for _, n := range h.facts.Notes {
 		say("own disk", doctor.Warn, n, "set LAM_STATE_DIR to a directory that each host has for itself")

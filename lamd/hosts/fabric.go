@@ -3,10 +3,12 @@ package hosts
 import (
 	"context"
 	"os"
+	"slices"
 
 	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/internal/fabriccheck"
 	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/job"
 )
 
 // TryFabric is the part of Examine that sends data over RDMA. The hosts may be nodes of a cluster. A host that cannot be
@@ -27,7 +29,9 @@ func fabricSettings() []string { return rankenv.FabricSettings(os.Environ()) }
 
 func fabricBetween(ctx context.Context, hosts []*host) (all []Finding) {
 	ends := make([]fabriccheck.Host, len(hosts))
+	var links []string
 	for i, h := range hosts {
+		links = append(links, h.facts.RDMA...)
 		var lost error // after which the session must not be used
 		ends[i] = fabriccheck.Host{Name: h.entry.Host, Do: func(ctx context.Context, o fabriccheck.Order) (a fabriccheck.Answer) {
 			ctx, cancel := context.WithTimeout(ctx, lookMax)
@@ -41,7 +45,11 @@ func fabricBetween(ctx context.Context, hosts []*host) (all []Finding) {
 			return a
 		}}
 	}
-	for _, r := range doctor.FabricBetween(ctx, ends, fabricSettings()) {
+	var results []doctor.Result
+	if len(links) == 0 || slices.ContainsFunc(links, func(link string) bool { return rankenv.FabricFor(link) == job.FabricRDMA }) {
+		results = doctor.FabricBetween(ctx, ends, fabricSettings())
+	}
+	for _, r := range append(results, doctor.SiteFabricBetween(ctx, ends, links)...) {
 		all = append(all, Finding{Result: r})
 	}
 	return all

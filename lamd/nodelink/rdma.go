@@ -20,11 +20,8 @@ func rdma(classes string) []string {
 		if !strings.HasSuffix(word(port, "state"), "ACTIVE") {
 			continue
 		}
-		kind := word(port, "link_layer")
-		if kind == "Ethernet" {
-			kind = "RDMA over Ethernet"
-		}
-		name := kind + " " + filepath.Base(filepath.Dir(filepath.Dir(port)))
+		adapter := filepath.Dir(filepath.Dir(port))
+		name := kindOf(adapter, word(port, "link_layer")) + " " + filepath.Base(adapter)
 		if rate := word(port, "rate"); rate != "" {
 			name += ", " + rate
 		}
@@ -35,6 +32,22 @@ func rdma(classes string) []string {
 		all = append(all, "Slingshot "+filepath.Base(dev))
 	}
 	return all
+}
+
+// kindOf names a network. Omni-Path and iWARP have the link layers of others, and EFA has none.
+func kindOf(adapter, layer string) string {
+	driver, _ := os.Readlink(filepath.Join(adapter, "device/driver")) // Soft-RoCE has none
+	switch driver = filepath.Base(driver); {
+	case driver == "efa":
+		return "EFA"
+	case driver == "hfi1":
+		return "Omni-Path"
+	case strings.HasSuffix(word(adapter, "node_type"), "RNIC"):
+		return "iWARP"
+	case layer == "Ethernet":
+		return "RDMA over Ethernet"
+	}
+	return layer
 }
 
 // word returns the line of a small file, "" when there is none.

@@ -13,6 +13,9 @@ func TestRDMA(t *testing.T) {
 		"infiniband/mlx5_0/ports/1/state": "4: ACTIVE\n", "infiniband/mlx5_0/ports/1/link_layer": "InfiniBand\n", "infiniband/mlx5_0/ports/1/rate": "100 Gb/sec (4X EDR)\n",
 		"infiniband/mlx5_1/ports/1/state": "1: DOWN\n", "infiniband/mlx5_1/ports/1/link_layer": "InfiniBand\n",
 		"infiniband/mlx5_2/ports/1/state": "4: ACTIVE\n", "infiniband/mlx5_2/ports/1/link_layer": "Ethernet\n",
+		"infiniband/hfi1_0/ports/1/state": "4: ACTIVE\n", "infiniband/hfi1_0/ports/1/link_layer": "InfiniBand\n", "infiniband/hfi1_0/device/uevent": "",
+		"infiniband/irdma0/ports/1/state": "4: ACTIVE\n", "infiniband/irdma0/ports/1/link_layer": "Ethernet\n", "infiniband/irdma0/node_type": "4: RNIC\n",
+		"infiniband/rdmap0s6/ports/1/state": "4: ACTIVE\n", "infiniband/rdmap0s6/ports/1/link_layer": "Unknown\n", "infiniband/rdmap0s6/device/uevent": "",
 		"cxi/cxi0/uevent": "",
 	} {
 		file := filepath.Join(dir, name)
@@ -23,7 +26,12 @@ func TestRDMA(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want := []string{"InfiniBand mlx5_0, 100 Gb/sec (4X EDR)", "RDMA over Ethernet mlx5_2", "Slingshot cxi0"}
+	for adapter, driver := range map[string]string{"hfi1_0": "hfi1", "rdmap0s6": "efa"} {
+		if err := os.Symlink("../../../bus/pci/drivers/"+driver, filepath.Join(dir, "infiniband", adapter, "device/driver")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := []string{"Omni-Path hfi1_0", "iWARP irdma0", "InfiniBand mlx5_0, 100 Gb/sec (4X EDR)", "RDMA over Ethernet mlx5_2", "EFA rdmap0s6", "Slingshot cxi0"}
 	if got := rdma(dir); !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}

@@ -21,7 +21,7 @@ import (
 func newDirectory(s *supervisor, cfg fabric.Config) *directory.Directory {
 	lamd, self := podapi.Client(s.lamdSocket()), s.spec.Placement.Pod
 	return directory.New(directory.Config{
-		Self: self, Book: s.link.Book, Incarnation: cfg.Incarnation, Warn: cfg.Warn, Log: s.log,
+		Self: self, Node: s.spec.Node, Book: s.link.Book, Incarnation: cfg.Incarnation, Warn: cfg.Warn, Log: s.log,
 		Site: func() fabriccheck.Site {
 			site := fabriccheck.Site{Link: rankenv.PodLink, Job: fmt.Sprint(s.owner.UID, s.spec.Job, s.spec.Spec.Dir), OneNode: len(s.spec.Layout) == 1}
 			if s.onHost != nil {

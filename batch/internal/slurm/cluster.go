@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/step/layout"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/mpilib"
+	"github.com/lampause/lampause/job"
 )
 
 // Cluster places the ranks of c on the nodes that are alive. options are passed to mpirun.
@@ -130,9 +131,22 @@ func (a *Allocation) command(c rerun.Command, s spread) []string {
 // in the state COMPLETING for a minute.
 const ownStepsMax = 4
 
-// oneStep returns hosts.Options.LaunchAll.
-func (a *Allocation) oneStep(hosts []system.Host) []string {
-	if len(hosts) <= ownStepsMax {
+// usesSiteFabric reports whether mpirun will have --fabric ofi with these options. Slingshot connects only the nodes of one step.
+func (a *Allocation) usesSiteFabric(options []string) bool {
+	fabric := a.Env.Get("LAM_FABRIC")
+	for i, option := range options {
+		if value, ok := strings.CutPrefix(option, "--fabric="); ok {
+			fabric = value
+		} else if option == "--fabric" && i+1 < len(options) {
+			fabric = options[i+1]
+		}
+	}
+	return fabric == job.FabricOFI
+}
+
+// oneStep returns hosts.Options.LaunchAll. options are those of mpirun.
+func (a *Allocation) oneStep(hosts []system.Host, options []string) []string {
+	if len(hosts) <= ownStepsMax && !a.usesSiteFabric(options) {
 		return nil
 	}
 	var names []string

@@ -29,8 +29,8 @@ func (a *Allocation) launch(ctx context.Context, argv []string, spares int, opti
 		}
 	}
 	n.view, n.placed.ranks, n.placed.moved = &v, v.totalTasks(), v.moved
-	n.adoptPlacement(ctx)
 	n.Args, n.Command = slices.Concat(options, a.NoSpare(), []string{"--launcher", job.LauncherNone, "--"}), argv
+	n.adoptPlacement(ctx)
 	return n, nil
 }
 

@@ -26,7 +26,7 @@ func (s allocated) Hosts(ctx context.Context) (living []system.Host, _ error) {
 
 // Launch implements system.Allocation.
 func (s allocated) Launch(_ context.Context, hosts []system.Host) (system.Launch, error) {
-	return system.Launch{Each: s.n.a.stepOn(1, "--nodelist"), All: s.n.a.oneStep(hosts)}, nil
+	return system.Launch{Each: s.n.a.stepOn(1, "--nodelist"), All: s.n.a.oneStep(hosts, s.n.Args)}, nil
 }
 
 // View implements system.Allocation.

@@ -4,6 +4,7 @@ package devices
 
 import (
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
@@ -15,7 +16,18 @@ const RDMADir = "/dev/infiniband/"
 // IsRDMA reports whether a path, as /proc shows it for a descriptor or a mapping, belongs to an RDMA adapter. Its
 // event channels keep it open, too.
 func IsRDMA(path string) bool {
-	return strings.HasPrefix(path, RDMADir) || path == "anon_inode:[infinibandevent]" || strings.HasPrefix(path, "anon_inode:[devx_async_")
+	return slices.ContainsFunc(rdmaPrefixes(), func(prefix string) bool { return strings.HasPrefix(path, prefix) })
+}
+
+// rdmaPrefixes agree with fabric/site/leftovers.c. Slingshot and Omni-Path have device files of their own.
+func rdmaPrefixes() []string {
+	return []string{RDMADir, "/dev/cxi", "/dev/hfi1", "/dev/rv", "anon_inode:[infinibandevent]", "anon_inode:[devx_async_"}
+}
+
+// HasRDMA reports whether this machine has the device file of an RDMA adapter.
+func HasRDMA() bool {
+	entries, err := os.ReadDir("/dev")
+	return err != nil || slices.ContainsFunc(entries, func(e os.DirEntry) bool { return IsRDMA("/dev/" + e.Name() + "/") })
 }
 
 // GPU names the kind of GPU that path leads to, with its article; "" for any other file.
@@ -37,7 +49,7 @@ func Refusal(path string) string {
 		return gpu + " cannot be checkpointed"
 	}
 	if IsRDMA(path) {
-		return "an open RDMA adapter cannot be checkpointed; MPI can use one through --fabric rdma"
+		return "an open RDMA adapter cannot be checkpointed; MPI can use one through --fabric ofi or rdma"
 	}
 	return ""
 }

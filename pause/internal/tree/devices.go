@@ -35,7 +35,7 @@ func (q *Process) Unpinned() error {
 // CloseRDMA makes the frozen processes unmap and close their RDMA adapters, which would otherwise go on writing
 // to memory that was put back. Only a rollback may follow; no epoch has an adapter.
 func (g *Tree) CloseRDMA(ctx context.Context) error {
-	if _, err := os.Stat(devices.RDMADir); errors.Is(err, os.ErrNotExist) {
+	if !devices.HasRDMA() {
 		return nil
 	}
 	return g.eachFrozen(func(q *Process) error {

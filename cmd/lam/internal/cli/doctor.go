@@ -54,6 +54,7 @@ RDMA:
 Where there is an adapter, it connects two queue pairs from the namespaces of a pod, as
 mpirun --fabric rdma would, and says how many nodes its queue pairs allow. In a Slurm job
 or a cluster it also connects this host with another, and with -H each host with the next.
+There, or if FI_PROVIDER is set, it also checks the site's libfabric for --fabric ofi.
 A failure is only a warning.
 
 Hosts:

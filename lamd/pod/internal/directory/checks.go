@@ -121,6 +121,7 @@ func (d *Directory) runCheck(ctx context.Context, u usage, self, other job.PodAd
 	defer d.checks.running.Unlock()
 	here := fabriccheck.End{Site: d.cfg.Site()}
 	defer here.Close()
+	node := d.cfg.Node
 	there := func(ctx context.Context, o fabriccheck.Order) fabriccheck.Answer {
 		if other.Pod == self.Pod {
 			return d.checks.runStep(ctx, here.Site, o)
@@ -129,13 +130,15 @@ func (d *Directory) runCheck(ctx context.Context, u usage, self, other job.PodAd
 		if unreached = errors.Join(unreached, err); err != nil {
 			a.Step.Problem = err.Error()
 		}
+		node = a.Node
 		return a.Step
 	}
-	pair := fabriccheck.Pair{Hosts: [2]fabriccheck.Host{{Name: self.Hostname, Do: here.Do}, {Name: other.Hostname, Do: there}}}
+	pair := fabriccheck.Pair{Hosts: [2]fabriccheck.Host{{Do: here.Do}, {Do: there}}}
 	pair.TrySite(ctx, append(slices.Clip(u.Env), fabriccheck.LoadVariable+"="+fabriccheck.FindLibrary(ctx, u.Caller, u.Env)))
 	if there(ctx, fabriccheck.Order{Stop: true}); unreached != nil {
 		return verdict{}, unreached
 	}
+	pair.Hosts[0].Name, pair.Hosts[1].Name = string(d.cfg.Node), string(node)
 	if pair.Failed() {
 		d.warnOfTCP(pair.Problem())
 		return verdict{}, nil

@@ -43,6 +43,7 @@ type answer struct {
 	Contacts map[string]string  `json:"contacts,omitempty"`
 	Verdict  verdict            `json:"verdict,omitzero"`
 	Step     fabriccheck.Answer `json:"step,omitzero"`
+	Node     job.NodeID         `json:"node,omitempty"` // with Step
 }
 
 // contactsOf requires that mu is held. The zero address stands for this pod.
@@ -139,7 +140,7 @@ func (d *Directory) Answer(ctx context.Context, text json.RawMessage) (any, erro
 		v, err := d.findVerdict(ctx, *q.Prove)
 		return answer{Verdict: v}, err
 	case q.Step != nil:
-		return answer{Step: d.checks.runStep(d.life, d.cfg.Site(), *q.Step)}, nil
+		return answer{Step: d.checks.runStep(d.life, d.cfg.Site(), *q.Step), Node: d.cfg.Node}, nil
 	}
 	d.lock()
 	defer d.mu.Unlock()

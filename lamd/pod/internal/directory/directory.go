@@ -34,6 +34,7 @@ import (
 // Config is what a Directory needs. The functions are called concurrently.
 type Config struct {
 	Self        job.PodIndex
+	Node        job.NodeID
 	Book        func() []job.PodAddress
 	Incarnation func() job.Incarnation
 	Site        func() fabriccheck.Site

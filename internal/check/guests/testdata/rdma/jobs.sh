@@ -41,6 +41,7 @@ start() {
 		echo $? >/tmp/status
 	} &
 	await has 1 'ranks run' /tmp/out
+	! grep -q 'falls back' /tmp/err || fail "the adapter is not used"
 	host=$(partner)
 	await_messages "$host"
 }
@@ -106,7 +107,8 @@ case_ofi() {
 	for h in h1 h2 h3; do on $h 'for p in $(pidof nc); do /usr/bin/prlimit --pid $p --memlock=unlimited; done'; done
 	ulimit -l unlimited
 	user "lam boot -H h1,h2,h3 --spares 1 $reach" || fail "no cluster"
-	id=0 want=$(printf '3 ranks run\nevery byte was right') settings="FI_OFI_RXM_RX_SIZE=128 FI_OFI_RXM_MSG_RX_SIZE=32 FI_OFI_RXM_MSG_TX_SIZE=32"
+	id=0 want=$(printf '3 ranks run\nevery byte was right')
+	settings="FI_UNIVERSE_SIZE=8 FI_OFI_RXM_MSG_RX_SIZE=64" # the default queues are too long for Soft-RoCE
 	start ofi received 128
 	survivors=$(pidof received)
 	for loss in 1 2; do
