@@ -27,7 +27,8 @@ type Cluster struct {
 	dir    string   // holds runtime and state directories; empty: the environment names them
 	boot   []string // arguments of lam boot
 	client *control.Client
-	warm   bool // jobs keep their spare warm, although it shares the ranks' cores
+	extra  []string // further variables
+	warm   bool     // jobs keep their spare warm, although it shares the ranks' cores
 }
 
 // BootOptions say what to boot.
@@ -85,7 +86,7 @@ func (c *Cluster) Env() []string {
 			env = append(env, kv)
 		}
 	}
-	if c.warm {
+	if env = append(env, c.extra...); c.warm {
 		env = append(env, "LAM_WARM_SPARE=always")
 	}
 	return kernel.PassWithout(append(env, "LAM_RUNTIME_DIR="+c.runtime(), "LAM_STATE_DIR="+c.state())...)

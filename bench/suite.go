@@ -51,6 +51,10 @@ type Suite struct {
 	CostMB   int           // memory of a rank; 0: 500
 	CostTime time.Duration // for which "cost-job" watches its job; 0: 20 minutes
 
+	// Of the part "ofi": the directories with mpicc and mpiexec of MPIs that load libfabric, separated by commas. An empty
+	// one is the system's Open MPI.
+	SiteMPIs string
+
 	// Of the part "files".
 	FilesOnly     []string      // names of workloads; empty: all
 	FilesScale    float64       // multiplies their sizes; 0: 1
@@ -147,8 +151,9 @@ func (s *Suite) Run(ctx context.Context) (Result, error) {
 		s.Log.Warn().Float64("load", s.result.Machine.Load).Msg("the machine is not quiet; the figures will be worse than they could be")
 	}
 	if err = s.runShared(ctx); err == nil {
-		err = errors.Join(s.compareFabric(ctx), fast.measure(ctx))
-		s.result.speed = fast.list
+		site, failed := s.compareSiteFabric(ctx)
+		err = errors.Join(failed, s.compareFabric(ctx), fast.measure(ctx))
+		s.result.speed = append(site, fast.list...)
 	}
 	return s.result, err
 }
@@ -216,7 +221,7 @@ func (s *Suite) complete() error {
 		s.Kernels = strings.Fields(DefaultKernels)
 	}
 	for _, p := range s.Parts {
-		if known := AllParts + " " + FabricPart + " " + sizedParts + " speed full hostnet cost lost"; !hasWord(known, p) {
+		if known := AllParts + " " + FabricPart + " " + sitePart + " " + sizedParts + " speed full hostnet cost lost"; !hasWord(known, p) {
 			return fmt.Errorf("bench: part %q: not one of %s", p, known)
 		}
 	}
@@ -240,7 +245,7 @@ func (s *Suite) complete() error {
 	if s.Rounds < 0 {
 		return fmt.Errorf("bench: %d rounds: at least one is needed", s.Rounds)
 	}
-	if cores < 2 && len(s.wanted("rollback stalls spare move tap steps huge serial "+FabricPart+" "+costParts+" "+wholeJobPart)) > 0 {
+	if cores < 2 && len(s.wanted("rollback stalls spare move tap steps huge serial "+FabricPart+" "+sitePart+" "+costParts+" "+wholeJobPart)) > 0 {
 		return fmt.Errorf("%w (2 ranks, 1 core)", ErrTooFewCores)
 	}
 	return nil

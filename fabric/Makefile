@@ -51,6 +51,9 @@ $(OUT)/provider-address $(OUT)/provider-thread: $(OUT)/provider-%: test/provider
 $(OUT)/libibverbs.so.1: test/verbs.c $(COMMON)
 	$(CC) $(FLAGS) -g1 -Og -fPIC -shared -o $@ $<
 
+$(OUT)/libfaulty-fi.so: test/faulty.c $(COMMON)
+	$(CC) $(FLAGS) -g1 -Og -fPIC -shared -o $@ $< -Wl,--no-as-needed -lfabric -ldl
+
 $(OUT)/fuzz: test/fuzz.c $(WORLD) $(COMMON)
 	clang $(FLAGS) $(CHECKED) -fsanitize=fuzzer,address,undefined -o $@ $(filter %.c,$^)
 

@@ -50,6 +50,7 @@ func run() int {
 	flag.DurationVar(&s.LAMMPSInterval, "lammps-interval", 0, "time between the checkpoints of LAMMPS (default: that of lam sbatch)")
 	flag.IntVar(&s.CostMB, "cost-mb", 500, "memory of a rank in the parts of cost and in cost-job, `MB`")
 	flag.DurationVar(&s.CostTime, "cost-time", 20*time.Minute, "length of the job of the part cost-job")
+	flag.StringVar(&s.SiteMPIs, "ofi-mpi", "", "the `directories` with mpicc and mpiexec for the part ofi, separated by commas; an empty one is the system's Open MPI")
 	flag.StringVar(&workloads, "files-only", "", "the `workloads` of the part files, by the names in its report (default: all)")
 	flag.Float64Var(&s.FilesScale, "files-scale", 1, "`factor` for the sizes of these workloads")
 	flag.DurationVar(&s.FilesInterval, "files-interval", 0, "time between their checkpoints, such as 2s (default: that of lam batch)")
@@ -58,7 +59,7 @@ func run() int {
 	flag.StringVar(&parts, "parts", "", "what to measure, of: "+bench.AllParts+" "+bench.FabricPart+" speed, which is "+bench.SpeedParts+
 		"; full, which is durable "+bench.FullParts+"; hostnet, which is steps connects quiet widestall; "+
 		"cost, which is cost-meter cost-node cost-cluster cost-few cost-idle cost-growth cost-rivals cost-move; "+
-		"cost-job; resumed; "+bench.LAMMPSPart+" (default: all but the last three)")
+		"ofi; cost-job; resumed; "+bench.LAMMPSPart+" (default: all but the last four)")
 	flag.StringVar(&format, "o", bench.Table, "what to print: table, md or json")
 	flag.StringVar(&out, "json", "", "write the figures to this file")
 	flag.Parse()

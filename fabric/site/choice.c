@@ -21,10 +21,10 @@ static bool names_provider(const char *list, const struct fi_info *offer) {
   return false;
 }
 
-static struct fi_info *list_offers(const struct site_library *library, uint64_t reach) {
+static struct fi_info *list_offers(const struct site_library *library) {
   struct fi_info *hints = allocated(library->dupinfo(NULL));
   struct fi_info *offers = NULL;
-  hints->caps = FI_MSG | FI_TAGGED | reach;
+  hints->caps = FI_MSG | FI_TAGGED | (getenv("LAM_FABRIC_ONE_NODE") ? 0 : FI_LOCAL_COMM | FI_REMOTE_COMM);
   hints->mode = FI_CONTEXT | FI_CONTEXT2;
   hints->ep_attr->type = FI_EP_RDM;
   hints->ep_attr->max_msg_size = DIRECT_CHUNK;
@@ -63,8 +63,7 @@ static const struct fi_info *spread_over_adapters(const struct fi_info *first) {
 }
 
 static struct fi_info *choose_offer(const struct site_library *library) {
-  struct fi_info *offers = list_offers(library, FI_LOCAL_COMM | FI_REMOTE_COMM);
-  if (!offers && getenv("LAM_FABRIC_ONE_NODE")) offers = list_offers(library, 0);  // as shm
+  struct fi_info *offers = list_offers(library);
   if (!offers) return NULL;
   const struct fi_info *best = offers;
   while (best && is_last_resort(best)) best = best->next;

@@ -42,6 +42,9 @@ func (s Site) Settings() []string {
 		// No threads, except that psm3 aborts if a peer does not answer its call. Closing must not wait long for peers.
 		"FI_OFI_RXM_DATA_AUTO_PROGRESS=0", "FI_PSM2_NAME_SERVER=0", "FI_PSM3_NAME_SERVER=0", "PSM3_RCVTHREAD=1",
 		"PSM3_CLOSE_TIMEOUT=1", "FI_UCX_EP_FLUSH=0",
+		// Up to libfabric 1.17, tcp crashes if a connection ends during a remote read. So rxm is to send the longest transfer
+		// at once. It heeds this only over tcp.
+		"FI_OFI_RXM_EAGER_LIMIT=8388608",
 	}
 	key := sha256.Sum256([]byte(s.Job))
 	uuid := fmt.Sprintf("%x-%x-%x-%x-%x", key[:4], key[4:6], key[6:8], key[8:10], key[10:16])

@@ -223,6 +223,7 @@ type fabricJob struct {
 	*run
 	id         job.ID
 	gate, want string
+	onSite     bool // the site's libfabric is to carry the messages
 }
 
 // start runs the program under the library's own launcher, and then as a job.
@@ -242,7 +243,11 @@ func (l fabricMPI) start(c *cluster, wire string) *fabricJob {
 		return c.startCommand(fabricLimit, "/usr/bin/env", strings.Fields(line)...)
 	}
 	j := &fabricJob{gate: dir + "/gates/end", want: start("-u I_MPI_PMI_LIBRARY "+launcher+" "+l.plain, "1").endsWith(0)}
-	j.run = start(closingWires+" mpirun --ckpt-interval 1h -ppn 2 --fabric "+wire, j.gate)
+	closing := closingWires
+	if j.onSite = wire == job.FabricOFI; j.onSite { // each closing of a rank makes all others close, and open the provider again
+		closing = "LAM_FABRIC_STATS=1 LAM_FABRIC_CLOSE_MS=1000"
+	}
+	j.run = start(closing+" mpirun --ckpt-interval 1h -ppn 2 --fabric "+wire, j.gate)
 	j.awaitText("ranks run")
 	time.Sleep(time.Second) // for closings to come, however fast a round is
 	j.id = c.awaitNewestJob()
@@ -262,7 +267,14 @@ func (j *fabricJob) finish(beginning string) bench.FabricCounters {
 	if got := beginning + j.endsWith(0); got != j.want {
 		j.c.t.Errorf("output:\n%swant:\n%s", got, j.want)
 	}
-	return wantClosings(j.c.t, j.err.String(), 4)
+	if !j.onSite {
+		return wantClosings(j.c.t, j.err.String(), 4)
+	}
+	sum := bench.SumFabricCounters(j.err.String())
+	if j.c.t.Logf("%+v", sum); sum.Endpoints < 4 || sum.Carried() != job.FabricOFI || sum.Resent == 0 {
+		j.c.t.Errorf("want messages over the site's libfabric, of which a closing has hit some:\n%s", j.err.String())
+	}
+	return sum
 }
 
 // wantClosings checks in a job's standard error that all ranks used the socket wire, and closed it more often

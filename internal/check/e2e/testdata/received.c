@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -42,6 +43,15 @@ static void shift(uint64_t *out, uint64_t *in, long round)
 		     MPI_COMM_WORLD, MPI_STATUS_IGNORE);
 }
 
+/* tell_network prints the variable by which Slurm admits a step to a Slingshot network, whenever that changes. */
+static void tell_network(void)
+{
+	static char told[100];
+	const char *now = getenv("SLINGSHOT_VNIS");
+	if (now && strcmp(now, told) != 0 && snprintf(told, sizeof told, "%s", now) > 0)
+		fprintf(stderr, "rank %d has SLINGSHOT_VNIS=%s\n", rank, told);
+}
+
 int main(int argc, char **argv)
 {
 	uint64_t *kept[BUFFERS], *out, *fresh;
@@ -59,6 +69,7 @@ int main(int argc, char **argv)
 	for (long round = 0; !over; round++) {
 		shift(out, kept[round % BUFFERS], round);
 		shift(map(out), map(fresh), round);
+		tell_network();
 		check(fresh, round, round);
 		for (long earlier = round; earlier >= 0 && earlier > round - BUFFERS; earlier--)
 			check(kept[earlier % BUFFERS], earlier, round);
