@@ -59,11 +59,12 @@ func (p *Plan) Fabric(ctx context.Context, nodes int) (r FabricResult, err error
 		return r, err
 	}
 	defer func() { err = errors.Join(err, s.leave(ctx)) }()
-	r = FabricResult{Nodes: nodes, Ranks: nodes * p.PerNode, Wires: []*Wire{{Fabric: job.FabricRDMA}, {Fabric: job.FabricSocket}}}
-	for turn := range 2 * p.Rounds {
-		w := r.Wires[(turn+turn/2)%2]
+	r = FabricResult{Nodes: nodes, Ranks: nodes * p.PerNode, Wires: []*Wire{{Fabric: job.FabricRDMA}, {Fabric: job.FabricSocket}, {Fabric: job.FabricOFI}}}
+	count := len(r.Wires)
+	for turn := range count * p.Rounds {
+		w := r.Wires[(turn+turn/count)%count]
 		if p.Tell != nil {
-			p.Tell(Progress{Done: turn, All: 2 * p.Rounds, What: "--fabric " + w.Fabric})
+			p.Tell(Progress{Done: turn, All: count * p.Rounds, What: "--fabric " + w.Fabric})
 		}
 		err := w.measure(ctx, s, filepath.Join(p.Work, bench.Trips), 2, 1, map[string]*bench.Sample{"8 bytes": &w.ShortUS, "1048576 bytes": &w.LongUS})
 		if err == nil {

@@ -1,5 +1,6 @@
 #include "site/channel.h"
 
+#include <sched.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,12 +12,14 @@ enum {
   PACKET_WINDOW = 8,    // of the pool's packets, that one channel may be sending
   TRANSFER_WINDOW = 4,  // receives that one channel may have posted
 
+  DRAIN_LIMIT = SECOND,  // without any news, after which the provider is closed all the same
+
   SILENCE_TICKS = 10 * SECOND / TICK,         // without any answer, after which a channel has failed
-  FAILURE_TICKS = 2 * SECOND / TICK,          // until a failure counts: the peer may have closed for a checkpoint
+  FAILURE_TICKS = 2 * SECOND / TICK,          // until a failure counts: the peer may be about to take a new address
   FAREWELL_TICKS = 100 * MILLISECOND / TICK,  // for the last packet to a peer that may have ended
 };
 
-// Each packet begins with this.
+// Each packet begins with this. The last one has nothing else.
 struct head {
   uint64_t key;     // of the receiver's channel; its token, if a greeting follows
   uint32_t number;  // from 0. Packets may overtake each other
@@ -51,18 +54,20 @@ struct channel {
   struct wire wire;
   struct list node, watched;
   fi_addr_t to;
-  uint64_t token;         // of the other side
-  uint32_t sent, read;    // packets
-  unsigned sending;       // packets of the pool
-  struct list held;       // by number
-  bool heard;             // the other side has the channel
-  struct list sends;      // transfers, from the oldest that is not done
-  struct list receives;   // likewise
-  unsigned receiving;     // their number
-  uint32_t posted;        // a tag has the receiver's number for the channel, and in its low byte a count
-  uint32_t tag, tag_end;  // of the next send, and of the first for which the other side has no receive
-  uint64_t acknowledged;  // frames, when it was opened
-  unsigned ticks;         // since the last packet, or since the failure
+  uint64_t token;          // of the other side
+  uint32_t sent, read;     // packets
+  unsigned sending;        // packets of the pool
+  struct list held;        // by number
+  uint32_t came, last_of;  // packets; the second counts all of the other side, once its last has come
+  bool stopping, stopped;  // nothing more is started; the last packet is sent
+  bool heard;              // the other side has the channel
+  struct list sends;       // transfers, from the oldest that is not done
+  struct list receives;    // likewise
+  unsigned receiving;      // their number
+  uint32_t posted;         // a tag has the receiver's number for the channel, and in its low byte a count
+  uint32_t tag, tag_end;   // of the next send, and of the first for which the other side has no receive
+  uint64_t acknowledged;   // frames, when it was opened
+  unsigned ticks;          // since the last packet, or since the failure
   char *failure;
 };
 
@@ -93,7 +98,7 @@ static void fail(struct channel *channel, const char *failure) {
   list_add(&channels.watched, &channel->watched);
 }
 
-static bool usable(const struct channel *channel) { return !channel->failure && !channels.lost; }
+static bool usable(const struct channel *channel) { return !channel->failure && !channel->stopping && !channels.lost; }
 
 static bool started(struct channel *channel, enum start start) {
   if (start == REFUSED) fail(channel, provider_error());
@@ -105,8 +110,13 @@ static bool started(struct channel *channel, enum start start) {
 static ssize_t send_packet(struct channel *channel, const void *head, size_t head_size, const struct iovec *parts,
                            size_t count) {
   const struct peer *peer = channel->wire.peer;
-  struct packet packet = {
-      channel->to, channel->key, head, head_size, parts, count, .confirmed = peer->gone || peer->output.bye_sent};
+  struct packet packet = {channel->to,
+                          channel->key,
+                          head,
+                          head_size,
+                          parts,
+                          count,
+                          .confirmed = channel->stopping || peer->gone || peer->output.bye_sent};
   if (!started(channel, provider_send(&packet))) return 0;
   channel->sent++;
   channel->sending += packet.reported;
@@ -123,13 +133,55 @@ static ssize_t send_greeting(struct channel *channel, const struct iovec *parts,
   return send_packet(channel, &first, sizeof first - (SITE_ADDRESS_LIMIT - provider_address()->size), parts, count);
 }
 
+static ssize_t send_numbered(struct channel *channel, const struct iovec *parts, size_t count) {
+  const struct peer *peer = channel->wire.peer;
+  const struct head head = {key_for(channel->token, &peer->endpoint->name, &peer->name), channel->sent,
+                            channel->posted};
+  return send_packet(channel, &head, sizeof head, parts, count);
+}
+
 static ssize_t channel_write(struct wire *wire, const struct iovec *parts, size_t count) {
   struct channel *channel = channel_of(wire);
   if (!usable(channel) || channel->sending == PACKET_WINDOW) return 0;
   if (!channel->heard) return channel->sent == 0 ? send_greeting(channel, parts, count) : 0;
-  const struct head head = {key_for(channel->token, &wire->peer->endpoint->name, &wire->peer->name), channel->sent,
-                            channel->posted};
-  return send_packet(channel, &head, sizeof head, parts, count);
+  return send_numbered(channel, parts, count);
+}
+
+// send_last tells the other side that nothing more will come, as soon as all earlier sends have finished.
+static void send_last(struct channel *channel) {
+  if (!channel->stopping || channel->stopped || channel->failure || !channel->heard) return;
+  if (channel->sending > 0 || !list_empty(&channel->sends)) return;
+  send_numbered(channel, NULL, 0);
+  channel->stopped = channel->sending > 0;
+}
+
+static bool is_quiet(const struct channel *channel) {
+  if (channel->failure || channel->wire.peer->gone || (channel->sent == 0 && !channel->heard)) return true;
+  return channel->stopped && channel->sending == 0 && channel->last_of > 0 && channel->came == channel->last_of;
+}
+
+static void take_finished(struct work *work, bool failed);
+
+// drain_and_close waits until nothing is on its way in either direction. Providers are hardly tested on being closed
+// amid traffic: rxm then uses the connection that it has just freed. What comes meanwhile is dropped, and sent again.
+static void drain_and_close(void) {
+  if (channels.lost) return;
+  channels.lost = true;
+  EACH(at, &channels.all) list_add(&channels.watched, &CONTAINER(at, struct channel, node)->watched);
+  for (uint64_t news = clock_now(); !list_empty(&channels.watched) && clock_now() - news < DRAIN_LIMIT;) {
+    while (provider_poll(take_finished)) news = clock_now();
+    EACH(at, &channels.watched) {
+      struct channel *channel = CONTAINER(at, struct channel, watched);
+      channel->stopping = true;
+      if (is_quiet(channel)) {
+        list_remove(at);
+      } else {
+        send_last(channel);
+      }
+    }
+    sched_yield();
+  }
+  provider_close();
 }
 
 static bool start_transfer(struct channel *channel, struct transfer *transfer, struct list *list, uint64_t tag) {
@@ -166,10 +218,7 @@ static bool channel_send(struct wire *wire, const void *from, size_t size, uint6
   return true;
 }
 
-static void channel_abort(struct wire *wire) {
-  provider_close();
-  channels.lost = true;
-}
+static void channel_abort(struct wire *wire) { drain_and_close(); }
 
 static void free_channel(struct wire *wire) {
   struct channel *channel = channel_of(wire);
@@ -276,6 +325,14 @@ static void take_packet(const char *bytes, const char *end) {
   if (!channel || channel->failure) return;
   channel->heard = true;
   channel->ticks = 0;
+  channel->came++;
+  if (bytes == end) {
+    channel->last_of = head.number + 1;
+    channel->stopping = true;
+  }
+  if (channel->stopping || channels.lost) list_add(&channels.watched, &channel->watched);
+  send_last(channel);
+  if (bytes == end || channels.lost) return;
   if (head.number == channel->read) bytes += read_packet(channel, &head, bytes, (size_t)(end - bytes));
   if (bytes < end) {
     hold(channel, &head, bytes, (size_t)(end - bytes));
@@ -296,6 +353,17 @@ static unsigned remove_done(struct list *transfers) {
   return count;
 }
 
+static void finish_transfer(struct channel *channel, struct work *work) {
+  CONTAINER(work, struct transfer, work)->done = true;
+  const unsigned arrived = remove_done(&channel->receives);
+  channel->receiving -= arrived;
+  channel->wire.arrived += arrived;
+  remove_done(&channel->sends);
+  channel->wire.lent = list_empty(&channel->sends) ? 0 : transfer_at(channel->sends.next)->frame_number;
+  channel->ticks = 0;
+  if (!channels.lost) read_held(channel);
+}
+
 static void take_finished(struct work *work, bool failed) {
   if (work->kind == RECEIVES_PACKET) {
     if (!failed && channels.token) take_packet(work->buffer, work->buffer + work->size);
@@ -305,24 +373,19 @@ static void take_finished(struct work *work, bool failed) {
   if (!channel) return;  // it was closed with a packet on its way
   if (failed) fail(channel, provider_error());
   if (work->kind == SENDS_PACKET) channel->sending--;
-  if (work->kind == SENDS_PACKET || channel->failure) return;
-  CONTAINER(work, struct transfer, work)->done = true;
-  const unsigned arrived = remove_done(&channel->receives);
-  channel->receiving -= arrived;
-  channel->wire.arrived += arrived;
-  remove_done(&channel->sends);
-  channel->wire.lent = list_empty(&channel->sends) ? 0 : transfer_at(channel->sends.next)->frame_number;
-  channel->ticks = 0;
-  read_held(channel);
+  if (work->kind != SENDS_PACKET && !channel->failure) finish_transfer(channel, work);
+  send_last(channel);
 }
 
 static bool awaits_answer(const struct channel *channel) {
   const struct peer *peer = channel->wire.peer;
-  return !channel->heard || !list_empty(&peer->output.frames) || output_pending(peer) || peer->output.bye_sent;
+  return !channel->heard || channel->stopping || !list_empty(&peer->output.frames) || output_pending(peer) ||
+         peer->output.bye_sent;
 }
 
 static void watch_channel(struct channel *channel) {
   channel->ticks++;
+  send_last(channel);
   if (channel->wire.peer->gone) {
     if (channel_finished(&channel->wire)) list_remove(&channel->watched);
   } else if (channel->failure) {
@@ -335,6 +398,7 @@ static void watch_channel(struct channel *channel) {
 }
 
 bool channels_progress(bool tick) {
+  if (channels.lost) return false;
   const bool worked = provider_poll(take_finished);
   if (tick && !worked) {
     EACH(at, &channels.watched) watch_channel(CONTAINER(at, struct channel, watched));
@@ -349,7 +413,7 @@ uint64_t channels_begin(const struct map *endpoints) {
 }
 
 void channels_end(void) {
-  if (channels.count > 0) provider_close();
+  if (channels.count > 0) drain_and_close();
   EACH(at, &channels.all) channel_close(CONTAINER(at, struct channel, node)->wire.peer);
   channels.token = channels.count = 0;
   channels.lost = false;

@@ -15,7 +15,8 @@ struct contact {
 // channels_begin takes a new token, which it returns. `endpoints` has those that may be called, by id.
 uint64_t channels_begin(const struct map *endpoints);
 
-// channels_end closes all channels. If there has been any, it closes the provider first.
+// channels_end closes all channels. If there has been any, it first has both sides stop sending, and closes the
+// provider.
 void channels_end(void);
 
 // channels_lost reports whether channels_end is needed.

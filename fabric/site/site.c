@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -198,8 +199,10 @@ void site_leave(struct endpoint *endpoint) {
 }
 
 void site_close(void) {
+  const bool was_open = provider_is_open();
   withdraw();
   provider_close();
+  if (was_open) malloc_trim(0);  // else the freed pools of a provider, tens of megabytes, would be in each image
 }
 
 void site_give_up(void) {

@@ -54,7 +54,7 @@ enum start provider_send(struct packet *packet) {
   packet->size =
       gather(item->bytes + packet->head_size, SITE_PACKET_SIZE - packet->head_size, packet->parts, packet->count);
   item->own = (struct work){.kind = RECEIVES_PACKET, .buffer = item->bytes, .size = packet->head_size + packet->size};
-  packet->reported = below(2);
+  packet->reported = packet->confirmed || below(2);
   if (packet->reported)
     add_item(&finishing, NULL, 0)->own = (struct work){.kind = SENDS_PACKET, .owner = packet->owner};
   return STARTED;
@@ -100,6 +100,7 @@ bool provider_poll(void (*finished)(struct work *work, bool failed)) {
 }
 
 void provider_close(void) {
+  CHECK(list_empty(&sends));  // both sides have stopped
   clear_items(&receives);
   clear_items(&sends);
   clear_items(&finishing);

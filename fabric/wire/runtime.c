@@ -120,7 +120,7 @@ static void resume(void) {
   progress();
 }
 
-// on_checkpoint talks to no peer: what they lack is sent again over the next wire.
+// on_checkpoint delivers nothing: what the peers lack is sent again over the next wire.
 static int on_checkpoint(int event, void *unused) {
   (void)unused;
   runtime.wanted = true;

@@ -45,7 +45,7 @@ type Node struct {
 	Sockets int          `json:"sockets,omitempty"` // 0: not known
 	Limits  job.Limits   `json:"limits,omitempty"`  // the most that ranks can have
 	PIDMax  int          `json:"pid_max,omitempty"` // of its kernel; 0: not known
-	RDMA    []string     `json:"rdma,omitempty"`    // links by which programs could talk without TCP; ranks need --fabric rdma
+	RDMA    []string     `json:"rdma,omitempty"`    // links by which programs could talk without TCP; ranks need --fabric
 	TCP     job.Speed    `json:"tcp,omitzero"`      // between the hosts, as measured when they were booted
 	Network string       `json:"network,omitempty"` // kind of the links of its pods: macvlan vxlan tap
 	Ranks   []string     `json:"ranks"`             // "JOB:RANK"

@@ -45,6 +45,9 @@ func (s Site) Settings() []string {
 		// Up to libfabric 1.17, tcp crashes if a connection ends during a remote read. So rxm is to send the longest transfer
 		// at once. It heeds this only over tcp.
 		"FI_OFI_RXM_EAGER_LIMIT=8388608",
+		// rxm hangs if a connection ends within a message that it sends in segments. Without a shared queue it posts
+		// receives on connections that it has freed.
+		"FI_OFI_RXM_SAR_LIMIT=1", "FI_OFI_RXM_USE_SRX=1",
 	}
 	key := sha256.Sum256([]byte(s.Job))
 	uuid := fmt.Sprintf("%x-%x-%x-%x-%x", key[:4], key[4:6], key[6:8], key[8:10], key[10:16])

@@ -155,11 +155,11 @@ func benchFabric(c *cluster) {
 	needOpenMPI4(c.t)
 	out := c.startCommand(fabricLimit, "lam", strings.Fields("bench fabric --booted --rounds 1 --mpicc mpicc.openmpi -o json")...).endsWith(0)
 	var r eval.FabricResult
-	if err := json.Unmarshal([]byte(out), &r); err != nil || len(r.Wires) != 2 || r.Wires[0].Fabric != "rdma" {
+	if err := json.Unmarshal([]byte(out), &r); err != nil || len(r.Wires) != 3 || r.Wires[0].Fabric != "rdma" {
 		c.t.Fatalf("%v\n%s", err, out)
 	}
 	for _, w := range r.Wires {
-		if w.Carried != "sockets" || w.ShortUS.Median <= 0 || w.LongUS.Median <= 0 || w.ReconnectMS.Median <= 0 {
+		if w.Carried != map[string]string{"rdma": "sockets", "socket": "sockets", "ofi": "ofi"}[w.Fabric] || w.ShortUS.Median <= 0 || w.LongUS.Median <= 0 || w.ReconnectMS.Median <= 0 {
 			c.t.Errorf("%+v", w)
 		}
 	}

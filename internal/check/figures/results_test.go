@@ -30,6 +30,24 @@ func (r results) read(name string, into any) error {
 	return json.Unmarshal(text, into)
 }
 
+// Apart is one result with its own machine.
+type Apart struct {
+	Machine bench.Machine
+	of      results
+	file    string
+}
+
+func (r results) apart(file string) (a Apart, err error) {
+	err = r.read(file, &a)
+	a.of, a.file = results{r.dir, a.Machine}, file
+	return a, err
+}
+
+// Row is results.row.
+func (a Apart) Row(title string, parts ...string) (bench.Row, error) {
+	return a.of.row(a.file, title, parts...)
+}
+
 // stored returns the first of some results that exists, or "".
 func (r results) stored(names ...string) string {
 	for _, name := range names {

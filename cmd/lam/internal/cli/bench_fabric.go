@@ -16,11 +16,11 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-const benchFabricLong = `Measure mpirun --fabric rdma and --fabric socket in turns, and print the medians. Run it
+const benchFabricLong = `Measure mpirun --fabric rdma, socket and ofi in turns, and print the medians. Run it
 with --booted, in a directory that all hosts see. The MPI must load libfabric.so.1.
 
 Columns:
-  CARRIED BY  what the messages really took between nodes: verbs, sockets, both or neither
+  CARRIED BY  what the messages really took between nodes: verbs, ofi, sockets, both or neither
   8 B, 1 MB   one way between two nodes
   EXCHANGE    a message between all pairs of ranks
   RECONNECT   the same, but all ranks first close their connections, as for a checkpoint`
@@ -83,6 +83,9 @@ func (out printer) showFabric(r eval.FabricResult) error {
 	for _, w := range r.Wires {
 		if w.Fabric == job.FabricRDMA && w.Carried != "verbs" {
 			out.Note("these are not figures of RDMA: %s", cmp.Or(w.Warning, "see lam doctor"))
+		}
+		if w.Fabric == job.FabricOFI && w.Carried != job.FabricOFI {
+			out.Note("these are not figures of the site's libfabric: %s", cmp.Or(w.Warning, "see lam doctor"))
 		}
 		rows = append(rows, []string{
 			w.Fabric, w.Carried, median(w.ShortUS, "us"), median(w.LongUS, "us"),
