@@ -64,12 +64,15 @@ func (m siteMPI) describe(ctx context.Context) string {
 // ways run two ranks on a node each. The provider shm reaches only one node, where MPI's own shared memory is turned off.
 func (m siteMPI) ways(c *Cluster) []way {
 	settings, perNode := []string{"FI_PROVIDER=" + m.provider, "MPIR_CVAR_NOLOCAL=1", "LAM_FABRIC_SHM=0", "LAM_FABRIC_STATS=1"}, 1
+	if m.bin != "" { // as its module would
+		settings = append(settings, "LD_LIBRARY_PATH="+filepath.Join(m.bin, "../lib"))
+	}
 	if m.provider == "shm" {
 		perNode = 2
 	}
 	ours := func(ctx context.Context, _ int, words ...string) (Outcome, error) {
 		c.extra = append(slices.Clip(settings), "PATH="+strings.TrimPrefix(m.bin+":", ":")+os.Getenv("PATH"))
-		r, err := c.Start(ctx, "bench", nil, slices.Concat([]string{"-q", "--fabric", job.FabricOFI, "-n", "2", "-ppn", strconv.Itoa(perNode)}, words)...)
+		r, err := c.Start(ctx, "bench", nil, slices.Concat([]string{"--fabric", job.FabricOFI, "-n", "2", "-ppn", strconv.Itoa(perNode)}, words)...)
 		if err != nil {
 			return Outcome{}, err
 		}
@@ -93,7 +96,7 @@ func (m siteMPI) ways(c *Cluster) []way {
 
 // compareSiteFabric measures sitePart, and returns its rows.
 func (s *Suite) compareSiteFabric(ctx context.Context) (_ []Row, err error) {
-	if !s.Wants(sitePart) {
+	if !slices.Contains(s.Parts, sitePart) {
 		return nil, nil
 	}
 	c, err := Boot(ctx, BootOptions{Lam: s.Lam, Dir: s.dir, Nodes: 2, Spares: 1, Slots: 2, Network: job.NetworkHost})
@@ -117,7 +120,11 @@ func (s *Suite) compareSiteMPI(ctx context.Context, c *Cluster, m siteMPI, l *ro
 	if err := m.Build(ctx, s.dir, append([]string{Trips}, s.Kernels...)...); err != nil {
 		return err
 	}
-	for _, provider := range []string{"tcp", "shm"} {
+	providers := []string{"tcp"}
+	if m.Name == MPICH().Name { // Open MPI refuses a provider that reaches no other node
+		providers = append(providers, "shm")
+	}
+	for _, provider := range providers {
 		programs := []string{Trips}
 		if m.provider = provider; provider == "tcp" {
 			programs = append(programs, s.Kernels...)

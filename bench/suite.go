@@ -245,7 +245,7 @@ func (s *Suite) complete() error {
 	if s.Rounds < 0 {
 		return fmt.Errorf("bench: %d rounds: at least one is needed", s.Rounds)
 	}
-	if cores < 2 && len(s.wanted("rollback stalls spare move tap steps huge serial "+FabricPart+" "+sitePart+" "+costParts+" "+wholeJobPart)) > 0 {
+	if cores < 2 && len(s.wanted("rollback stalls spare move tap steps huge serial "+FabricPart+" "+costParts+" "+wholeJobPart)) > 0 {
 		return fmt.Errorf("%w (2 ranks, 1 core)", ErrTooFewCores)
 	}
 	return nil

@@ -14,7 +14,7 @@ static inline bool is_transfer(const struct peer *peer, const struct frame *fram
   return frame->flags & FLAG_DIRECT && frame->type == FRAME_DATA && has_transfers(peer);
 }
 
-// direct_lent_through reports whether a transfer may still read the payload of a frame up to this number.
+// direct_lent_through reports whether the wire may still read a frame up to this number, or its payload.
 static inline bool direct_lent_through(const struct peer *peer, uint64_t number) {
   return peer->wire && peer->wire->lent != 0 && peer->wire->lent <= number;
 }

@@ -24,38 +24,24 @@ static struct list *after(const struct output *output, const struct list *node) 
   return node->next == &output->frames ? NULL : node->next;
 }
 
-static struct outgoing *add_outgoing(struct peer *peer, const struct frame *frame, size_t size, size_t copy) {
-  struct outgoing *outgoing = allocate(sizeof *outgoing, copy);
-  outgoing->peer = peer;
-  outgoing->frame = *frame;
-  outgoing->frame.size = (uint32_t)size;
-  outgoing->frame.number = ++peer->output.last;
-  list_add(&peer->output.frames, &outgoing->node);
-  if (!peer->output.next) peer->output.next = &outgoing->node;
-  peer_wake(peer);
-  return outgoing;
-}
-
-void output_append(struct peer *peer, const struct frame *frame, const struct span *payload, struct lender lender) {
+void output_append(struct peer *peer, const struct frame *frame, const struct span *chunk, struct lender lender) {
   const bool lent = lender.operation || lender.region;
-  struct outgoing *outgoing = add_outgoing(peer, frame, payload->size, lent ? 0 : payload->size);
+  struct outgoing *outgoing = allocate(sizeof *outgoing, lent ? 0 : chunk->size);
+  outgoing->peer = peer;
   outgoing->operation = lender.operation;
+  outgoing->frame = *frame;
+  outgoing->frame.size = (uint32_t)chunk->size;
+  outgoing->frame.number = ++peer->output.last;
   if (lent) {
-    outgoing->payload = *payload;
+    outgoing->payload = *chunk;
   } else {
-    gather(outgoing->copy, payload->size, payload->parts, payload->count);
+    gather(outgoing->copy, chunk->size, chunk->parts, chunk->count);
   }
   if (lender.operation) lender.operation->references++;
   if (lender.region) list_add(lender.region, &outgoing->borrowed);
-}
-
-void output_send_then_copy(struct peer *peer, struct frame frame, const struct span *payload) {
-  frame.flags |= FLAG_LAST;
-  struct outgoing *outgoing = add_outgoing(peer, &frame, payload->size, payload->size);
-  outgoing->payload = *payload;
-  output_flush(peer);
-  gather(outgoing->copy, payload->size, payload->parts, payload->count);
-  outgoing->payload = (struct span){0};
+  list_add(&peer->output.frames, &outgoing->node);
+  if (!peer->output.next) peer->output.next = &outgoing->node;
+  peer_wake(peer);
 }
 
 void output_queue(struct peer *peer, struct frame frame, const struct span *payload, struct lender lender) {
@@ -189,7 +175,7 @@ static bool start_transfer(struct peer *peer, const struct outgoing *outgoing) {
   const struct frame *frame = &outgoing->frame;
   if (!is_transfer(peer, frame) || frame->number <= peer->output.transferred) return true;
   const void *from = outgoing->payload.size > 0 ? outgoing->payload.parts[0].iov_base : outgoing->copy;
-  if (!peer->wire->transfers->send(peer->wire, from, frame->size, frame->number)) return false;
+  if (!peer->wire->transfers->send(peer->wire, from, frame->size)) return false;
   peer->output.transferred = frame->number;
   peer->endpoint->statistics.bytes[peer->wire->kind] += frame->size;
   return true;

@@ -27,10 +27,7 @@ struct lender {
 void output_queue(struct peer *peer, struct frame frame, const struct span *payload, struct lender lender);
 
 // output_append queues one frame.
-void output_append(struct peer *peer, const struct frame *frame, const struct span *payload, struct lender lender);
-
-// output_send_then_copy queues one frame, and copies its payload while that is on its way.
-void output_send_then_copy(struct peer *peer, struct frame frame, const struct span *payload);
+void output_append(struct peer *peer, const struct frame *frame, const struct span *chunk, struct lender lender);
 
 // output_revoke turns the frames that point into a region into refusals.
 void output_revoke(struct list *region);

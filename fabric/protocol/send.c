@@ -15,11 +15,7 @@ static bool send_eagerly(const struct request *request) {
   const uint32_t cost = (uint32_t)request->buffer.size + CREDIT_OVERHEAD;
   if (credit->spent - credit->returned + cost > CREDIT_WINDOW) return false;
   credit->spent += cost;
-  if (request->buffer.size > EAGER_LIMIT) {
-    output_send_then_copy(request->peer, frame, &request->buffer);
-  } else {
-    output_queue(request->peer, frame, &request->buffer, (struct lender){0});
-  }
+  output_queue(request->peer, frame, &request->buffer, (struct lender){0});
   return true;
 }
 

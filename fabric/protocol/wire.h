@@ -20,7 +20,7 @@ struct transfers {
   // Both return false if the caller has to try again later. `to` is NULL to discard the bytes. `send` waits
   // until the other side has posted the receive, of which any later packet tells.
   bool (*receive)(struct wire *wire, void *to, size_t size);
-  bool (*send)(struct wire *wire, const void *from, size_t size, uint64_t frame_number);
+  bool (*send)(struct wire *wire, const void *from, size_t size);
 
   // abort breaks the wire. When it returns, no transfer touches memory any more.
   void (*abort)(struct wire *wire);
@@ -37,5 +37,5 @@ struct wire {
 
   const struct transfers *transfers;  // NULL for a stream
   size_t arrived;                     // finished receives whose frames have not been read
-  uint64_t lent;                      // the first frame whose payload a transfer may still read; 0: none
+  uint64_t lent;                      // the first frame that a send may still read; 0: none
 };

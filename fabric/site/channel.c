@@ -41,12 +41,13 @@ struct held {
   char bytes[];
 };
 
+// A transfer, or a packet that is sent from the frames themselves.
 struct transfer {
   struct work work;
   struct list node;
   uint64_t frame_number;  // of a send
   bool done;
-  char discarded[];
+  char extra[];  // for the bytes to discard, or the head of a packet
 };
 
 struct channel {
@@ -133,18 +134,59 @@ static ssize_t send_greeting(struct channel *channel, const struct iovec *parts,
   return send_packet(channel, &first, sizeof first - (SITE_ADDRESS_LIMIT - provider_address()->size), parts, count);
 }
 
-static ssize_t send_numbered(struct channel *channel, const struct iovec *parts, size_t count) {
+static struct head next_head(const struct channel *channel) {
   const struct peer *peer = channel->wire.peer;
-  const struct head head = {key_for(channel->token, &peer->endpoint->name, &peer->name), channel->sent,
-                            channel->posted};
+  return (struct head){key_for(channel->token, &peer->endpoint->name, &peer->name), channel->sent, channel->posted};
+}
+
+static ssize_t send_numbered(struct channel *channel, const struct iovec *parts, size_t count) {
+  const struct head head = next_head(channel);
   return send_packet(channel, &head, sizeof head, parts, count);
+}
+
+static struct transfer *new_transfer(const struct channel *channel, struct work work, size_t extra) {
+  struct transfer *transfer = allocate(sizeof *transfer, extra);
+  transfer->work = work;
+  transfer->work.owner = channel->key;
+  return transfer;
+}
+
+// keep_send lists a send that reads the frames from the next one on, or their payloads, unless it has not started.
+static bool keep_send(struct channel *channel, struct transfer *transfer, enum start start) {
+  if (!started(channel, start)) {
+    free(transfer);
+    return false;
+  }
+  transfer->frame_number = channel->wire.peer->output.written + 1;
+  list_add(&channel->sends, &transfer->node);
+  if (channel->wire.lent == 0) channel->wire.lent = transfer->frame_number;
+  return true;
+}
+
+// lend_packet spares a long packet its copy into the pool.
+static bool lend_packet(struct channel *channel, const struct iovec *parts, size_t count) {
+  const struct head head = next_head(channel);
+  struct transfer *transfer = new_transfer(channel, (struct work){.kind = SENDS_TRANSFER}, sizeof head);
+  const struct packet packet = {.to = channel->to,
+                                .head = memcpy(transfer->extra, &head, sizeof head),
+                                .head_size = sizeof head,
+                                .parts = parts,
+                                .count = count};
+  const bool lent = keep_send(channel, transfer, provider_lend(&transfer->work, &packet));
+  channel->sent += lent;
+  return lent;
 }
 
 static ssize_t channel_write(struct wire *wire, const struct iovec *parts, size_t count) {
   struct channel *channel = channel_of(wire);
   if (!usable(channel) || channel->sending == PACKET_WINDOW) return 0;
   if (!channel->heard) return channel->sent == 0 ? send_greeting(channel, parts, count) : 0;
-  return send_numbered(channel, parts, count);
+  size_t size = 0;
+  for (size_t i = 0; i < count; i++) size += parts[i].iov_len;
+  if (size <= EAGER_LIMIT || size > wire->transfers->packet_size || !provider_can_lend(count)) {
+    return send_numbered(channel, parts, count);
+  }
+  return lend_packet(channel, parts, count) ? (ssize_t)size : 0;
 }
 
 // send_last tells the other side that nothing more will come, as soon as all earlier sends have finished.
@@ -184,38 +226,31 @@ static void drain_and_close(void) {
   provider_close();
 }
 
-static bool start_transfer(struct channel *channel, struct transfer *transfer, struct list *list, uint64_t tag) {
-  transfer->work.owner = channel->key;
-  if (!started(channel, provider_transfer(&transfer->work, channel->to, tag))) {
-    free(transfer);
-    return false;
-  }
-  list_add(list, &transfer->node);
-  return true;
-}
-
 static bool channel_receive(struct wire *wire, void *to, size_t size) {
   struct channel *channel = channel_of(wire);
   if (!usable(channel) || channel->receiving == TRANSFER_WINDOW) return false;
-  struct transfer *transfer = allocate(sizeof *transfer, to ? 0 : size);
-  transfer->work = (struct work){.kind = RECEIVES_TRANSFER, .buffer = to ? to : transfer->discarded, .size = size};
-  if (!start_transfer(channel, transfer, &channel->receives, channels.token ^ channel->posted)) return false;
+  struct transfer *transfer =
+      new_transfer(channel, (struct work){.kind = RECEIVES_TRANSFER, .size = size}, to ? 0 : size);
+  transfer->work.buffer = to ? to : transfer->extra;
+  if (!started(channel, provider_transfer(&transfer->work, channel->to, channels.token ^ channel->posted))) {
+    free(transfer);
+    return false;
+  }
+  list_add(&channel->receives, &transfer->node);
   channel->receiving++;
   channel->posted = next_tag(channel->posted);
   return true;
 }
 
-static bool channel_send(struct wire *wire, const void *from, size_t size, uint64_t frame_number) {
+static bool channel_send(struct wire *wire, const void *from, size_t size) {
   struct channel *channel = channel_of(wire);
   if (!usable(channel) || (uint8_t)channel->tag == (uint8_t)channel->tag_end) return false;
-  struct transfer *transfer = allocate(sizeof *transfer, 0);
-  transfer->work = (struct work){.kind = SENDS_TRANSFER, .buffer = (char *)from, .size = size};
-  transfer->frame_number = frame_number;
+  struct transfer *transfer =
+      new_transfer(channel, (struct work){.kind = SENDS_TRANSFER, .buffer = (char *)from, .size = size}, 0);
   const uint32_t tag = (channel->tag_end & ~(uint32_t)UINT8_MAX) | (uint8_t)channel->tag;
-  if (!start_transfer(channel, transfer, &channel->sends, channel->token ^ tag)) return false;
-  channel->tag++;
-  if (wire->lent == 0) wire->lent = frame_number;
-  return true;
+  const bool sent = keep_send(channel, transfer, provider_transfer(&transfer->work, channel->to, channel->token ^ tag));
+  channel->tag += sent;
+  return sent;
 }
 
 static void channel_abort(struct wire *wire) { drain_and_close(); }

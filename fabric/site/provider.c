@@ -202,13 +202,29 @@ enum start provider_send(struct packet *packet) {
   if (list_empty(&provider.free)) return TRY_LATER;
   struct work *work = CONTAINER(provider.free.previous, struct work, node);  // the last used is in the cache
   work->owner = packet->owner;
-  struct iovec part = {work->buffer, fill_packet(work->buffer, SITE_PACKET_SIZE, packet)};
+  work->parts[0] = (struct iovec){work->buffer, fill_packet(work->buffer, SITE_PACKET_SIZE, packet)};
   void *descriptor = descriptor_of(provider.pool_region);
   const struct fi_msg message = {
-      .msg_iov = &part, .desc = &descriptor, .iov_count = 1, .addr = packet->to, .context = work};
+      .msg_iov = work->parts, .desc = &descriptor, .iov_count = 1, .addr = packet->to, .context = work};
   const uint64_t flags = FI_COMPLETION | (packet->confirmed ? FI_TRANSMIT_COMPLETE : 0);
   const enum start start = start_of("fi_sendmsg", fi_sendmsg(provider.endpoint, &message, flags));
   if (start == STARTED) list_remove(&work->node);
+  return start;
+}
+
+// With as many parts as it allows, rxm would copy them into a buffer that is too short.
+bool provider_can_lend(size_t count) {
+  return !needs_mode(FI_MR_LOCAL) && count <= LENT_PARTS && count + 1 < provider.info->tx_attr->iov_limit;
+}
+
+enum start provider_lend(struct work *work, const struct packet *packet) {
+  struct iovec *parts = work->parts;
+  void *descriptors[1 + LENT_PARTS] = {0};
+  parts[0] = (struct iovec){(void *)packet->head, packet->head_size};
+  memcpy(parts + 1, packet->parts, packet->count * sizeof *parts);
+  const enum start start =
+      start_of("fi_sendv", fi_sendv(provider.endpoint, parts, descriptors, 1 + packet->count, packet->to, work));
+  if (start == STARTED) list_add(&provider.transfers, &work->node);
   return start;
 }
 

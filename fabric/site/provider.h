@@ -9,7 +9,7 @@
 
 #include "base/list.h"
 
-enum { SITE_ADDRESS_LIMIT = 1024, SITE_PACKET_SIZE = 66 * KILOBYTE };
+enum { SITE_ADDRESS_LIMIT = 1024, SITE_PACKET_SIZE = 66 * KILOBYTE, LENT_PARTS = 2 };
 
 struct site_address {
   size_t size;
@@ -25,6 +25,7 @@ struct work {
   char *buffer;
   size_t size;
   struct fid_mr *region;
+  struct iovec parts[1 + LENT_PARTS];  // which opx reads until a send has finished
 };
 
 enum start { STARTED, TRY_LATER, REFUSED };
@@ -62,6 +63,12 @@ struct packet {
 };
 
 enum start provider_send(struct packet *packet);
+
+// provider_can_lend reports whether a packet with so many parts can be sent without a copy.
+bool provider_can_lend(size_t count);
+
+// provider_lend does so. The packet's bytes and the caller's work stay until that is reported.
+enum start provider_lend(struct work *work, const struct packet *packet);
 
 // provider_transfer starts a work of the caller, which stays until it is reported or the provider is closed. The bits
 // of the tag that the provider lacks are dropped; it has at least the low 32.

@@ -47,16 +47,33 @@ static void clear_items(struct list *list) {
   for (struct item *item; (item = take_any(list));) free(item);
 }
 
-enum start provider_send(struct packet *packet) {
+static enum start send_copy(struct packet *packet) {
   if (below(10) == 0 || count_items(&packets) >= MOST_PACKETS) return TRY_LATER;
   struct item *item = add_item(&packets, NULL, SITE_PACKET_SIZE);
   memcpy(item->bytes, packet->head, packet->head_size);
   packet->size =
       gather(item->bytes + packet->head_size, SITE_PACKET_SIZE - packet->head_size, packet->parts, packet->count);
   item->own = (struct work){.kind = RECEIVES_PACKET, .buffer = item->bytes, .size = packet->head_size + packet->size};
+  return STARTED;
+}
+
+enum start provider_send(struct packet *packet) {
+  if (send_copy(packet) != STARTED) return TRY_LATER;
   packet->reported = packet->confirmed || below(2);
   if (packet->reported)
     add_item(&finishing, NULL, 0)->own = (struct work){.kind = SENDS_PACKET, .owner = packet->owner};
+  return STARTED;
+}
+
+bool provider_can_lend(size_t count) { return below(2); }
+
+enum start provider_lend(struct work *work, const struct packet *packet) {
+  struct packet copied = *packet;
+  const enum start start = send_copy(&copied);
+  if (start != STARTED) return start;
+  work->buffer = packet->parts[packet->count - 1].iov_base;
+  work->size = packet->parts[packet->count - 1].iov_len;
+  add_item(&finishing, work, 0);
   return STARTED;
 }
 
