@@ -197,6 +197,12 @@ static void send_last(struct channel *channel) {
   channel->stopped = channel->sending > 0;
 }
 
+static void stop_channel(struct channel *channel) {
+  channel->stopping = true;
+  list_add(&channels.watched, &channel->watched);
+  send_last(channel);
+}
+
 static bool is_quiet(const struct channel *channel) {
   if (channel->failure || channel->wire.peer->gone || (channel->sent == 0 && !channel->heard)) return true;
   return channel->stopped && channel->sending == 0 && channel->last_of > 0 && channel->came == channel->last_of;
@@ -209,17 +215,13 @@ static void take_finished(struct work *work, bool failed);
 static void drain_and_close(void) {
   if (channels.lost) return;
   channels.lost = true;
-  EACH(at, &channels.all) list_add(&channels.watched, &CONTAINER(at, struct channel, node)->watched);
+  EACH(at, &channels.all) stop_channel(CONTAINER(at, struct channel, node));
   for (uint64_t news = clock_now(); !list_empty(&channels.watched) && clock_now() - news < DRAIN_LIMIT;) {
     while (provider_poll(take_finished)) news = clock_now();
     EACH(at, &channels.watched) {
       struct channel *channel = CONTAINER(at, struct channel, watched);
-      channel->stopping = true;
-      if (is_quiet(channel)) {
-        list_remove(at);
-      } else {
-        send_last(channel);
-      }
+      send_last(channel);
+      if (is_quiet(channel)) list_remove(at);
     }
     sched_yield();
   }
@@ -361,13 +363,11 @@ static void take_packet(const char *bytes, const char *end) {
   channel->heard = true;
   channel->ticks = 0;
   channel->came++;
-  if (bytes == end) {
-    channel->last_of = head.number + 1;
-    channel->stopping = true;
+  if (bytes == end) channel->last_of = head.number + 1;
+  if (bytes == end || channels.lost) {
+    stop_channel(channel);
+    return;
   }
-  if (channel->stopping || channels.lost) list_add(&channels.watched, &channel->watched);
-  send_last(channel);
-  if (bytes == end || channels.lost) return;
   if (head.number == channel->read) bytes += read_packet(channel, &head, bytes, (size_t)(end - bytes));
   if (bytes < end) {
     hold(channel, &head, bytes, (size_t)(end - bytes));

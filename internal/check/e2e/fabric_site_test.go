@@ -63,7 +63,9 @@ func TestSiteFabricLibraries(t *testing.T) {
 					j.awaitRound()
 					c.loseOnly(j.id, pod)
 				}
-				j.finish("")
+				if sum := j.finish(""); sum.Resent == 0 {
+					t.Errorf("no closing hit a message: %+v", sum)
+				}
 			})
 		}
 	})

@@ -223,7 +223,7 @@ type fabricJob struct {
 	*run
 	id         job.ID
 	gate, want string
-	onSite     bool // the site's libfabric is to carry the messages
+	wire       string // the value of --fabric; "" is socket
 }
 
 // start runs the program under the library's own launcher, and then as a job.
@@ -243,11 +243,8 @@ func (l fabricMPI) start(c *cluster, wire string) *fabricJob {
 		return c.startCommand(fabricLimit, "/usr/bin/env", strings.Fields(line)...)
 	}
 	j := &fabricJob{gate: dir + "/gates/end", want: start("-u I_MPI_PMI_LIBRARY "+launcher+" "+l.plain, "1").endsWith(0)}
-	closing := closingWires
-	if j.onSite = wire == job.FabricOFI; j.onSite { // each closing of a rank makes all others close, and open the provider again
-		closing = "LAM_FABRIC_STATS=1 LAM_FABRIC_CLOSE_MS=1000"
-	}
-	j.run = start(closing+" mpirun --ckpt-interval 1h -ppn 2 --fabric "+wire, j.gate)
+	j.wire = wire
+	j.run = start(closingsOf(wire)+" mpirun --ckpt-interval 1h -ppn 2 --fabric "+wire, j.gate)
 	j.awaitText("ranks run")
 	time.Sleep(time.Second) // for closings to come, however fast a round is
 	j.id = c.awaitNewestJob()
@@ -267,12 +264,27 @@ func (j *fabricJob) finish(beginning string) bench.FabricCounters {
 	if got := beginning + j.endsWith(0); got != j.want {
 		j.c.t.Errorf("output:\n%swant:\n%s", got, j.want)
 	}
-	if !j.onSite {
-		return wantClosings(j.c.t, j.err.String(), 4)
+	return wantCarried(j.c.t, j.err.String(), j.wire, 4)
+}
+
+// closingsOf returns the variables that close a wire at random. With the site's libfabric each closing of a rank makes all
+// others close, and open the provider again, so they are rarer.
+func closingsOf(wire string) string {
+	if wire == job.FabricOFI {
+		return "LAM_FABRIC_STATS=1 LAM_FABRIC_CLOSE_MS=1000"
 	}
-	sum := bench.SumFabricCounters(j.err.String())
-	if j.c.t.Logf("%+v", sum); sum.Endpoints < 4 || sum.Carried() != job.FabricOFI || sum.Resent == 0 {
-		j.c.t.Errorf("want messages over the site's libfabric, of which a closing has hit some:\n%s", j.err.String())
+	return closingWires
+}
+
+// wantCarried is wantClosings, or for the site's libfabric checks that all ranks used nothing else between nodes.
+func wantCarried(t *testing.T, said, wire string, ranks int) bench.FabricCounters {
+	t.Helper()
+	if wire != job.FabricOFI {
+		return wantClosings(t, said, ranks)
+	}
+	sum := bench.SumFabricCounters(said)
+	if t.Logf("%+v", sum); sum.Endpoints < ranks || sum.Carried() != job.FabricOFI || sum.Closings < sum.Endpoints {
+		t.Errorf("want the site's libfabric, and closings of it, in %d ranks:\n%s", ranks, said)
 	}
 	return sum
 }
