@@ -376,25 +376,26 @@ static void take_packet(const char *bytes, const char *end) {
   }
 }
 
-// remove_done frees the transfers that are done, up to the first that is not, and returns their number.
-static unsigned remove_done(struct list *transfers) {
-  unsigned count = 0;
+// remove_done frees and counts the transfers that are done, up to the first that is not. It returns that one, or NULL.
+static const struct transfer *remove_done(struct list *transfers, unsigned *count) {
   EACH(at, transfers) {
-    if (!transfer_at(at)->done) break;
+    if (!transfer_at(at)->done) return transfer_at(at);
     list_remove(at);
     free(transfer_at(at));
-    count++;
+    ++*count;
   }
-  return count;
+  return NULL;
 }
 
 static void finish_transfer(struct channel *channel, struct work *work) {
   CONTAINER(work, struct transfer, work)->done = true;
-  const unsigned arrived = remove_done(&channel->receives);
+  unsigned arrived = 0;
+  unsigned sent = 0;
+  remove_done(&channel->receives, &arrived);
   channel->receiving -= arrived;
   channel->wire.arrived += arrived;
-  remove_done(&channel->sends);
-  channel->wire.lent = list_empty(&channel->sends) ? 0 : transfer_at(channel->sends.next)->frame_number;
+  const struct transfer *oldest = remove_done(&channel->sends, &sent);
+  channel->wire.lent = oldest ? oldest->frame_number : 0;
   channel->ticks = 0;
   if (!channels.lost) read_held(channel);
 }

@@ -44,6 +44,12 @@ static bool is_last_resort(const struct fi_info *offer) {
          offer->addr_format == FI_SOCKADDR_IN6;
 }
 
+// is_checked keeps a node from taking another provider than the job's check has, which no peer would understand.
+static bool is_checked(const struct fi_info *offer) {
+  const char *checked = getenv("LAM_FABRIC_CHECKED");
+  return !checked || !*checked || strcmp(checked, offer->fabric_attr->prov_name) == 0;
+}
+
 static bool is_other_adapter(const struct fi_info *first, const struct fi_info *previous, const struct fi_info *offer) {
   return strcmp(offer->fabric_attr->prov_name, first->fabric_attr->prov_name) == 0 &&
          strcmp(offer->domain_attr->name, first->domain_attr->name) != 0 &&
@@ -66,8 +72,10 @@ static struct fi_info *choose_offer(const struct site_library *library) {
   struct fi_info *offers = list_offers(library);
   if (!offers) return NULL;
   const struct fi_info *best = offers;
-  while (best && is_last_resort(best)) best = best->next;
-  struct fi_info *chosen = library->dupinfo(spread_over_adapters(best ? best : offers));
+  while (best && (!is_checked(best) || is_last_resort(best))) best = best->next;
+  for (const struct fi_info *offer = offers; offer && !best; offer = offer->next)
+    best = is_checked(offer) ? offer : NULL;
+  struct fi_info *chosen = best ? library->dupinfo(spread_over_adapters(best)) : NULL;
   library->freeinfo(offers);
   return chosen;
 }
@@ -93,8 +101,13 @@ struct fi_info *choose_provider(const struct site_library *library, const char *
   struct fi_info *chosen = choose_on_host(library);
   setenv("FI_PROVIDER", for_mpi, 1);
   free(for_mpi);
-  (void)snprintf(text, sizeof text, "%s has no provider for reliable messages between nodes%s%s", library->path,
-                 wanted ? " for FI_PROVIDER=" : "", wanted ?: "");
+  const char *checked = getenv("LAM_FABRIC_CHECKED");
+  if (checked && *checked) {
+    (void)snprintf(text, sizeof text, "%s lacks the provider %s on this node", library->path, checked);
+  } else {
+    (void)snprintf(text, sizeof text, "%s has no provider for reliable messages between nodes%s%s", library->path,
+                   wanted ? " for FI_PROVIDER=" : "", wanted ?: "");
+  }
   *problem = text;
   return chosen;
 }

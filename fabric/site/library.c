@@ -9,9 +9,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define VERBS "libibverbs.so.1"
+
 static struct site_library library;
 static struct link_map *_Atomic loaded;  // which is also its handle
 static struct sigaction handlers[NSIG];
+static bool verbs_of_program;  // libibverbs was loaded before the site's library
+static char *later_names;      // of the libraries that came with it, each ended by a zero
+static size_t later_size;
 
 static void *find(struct link_map *handle, const char *name, bool *complete) {
   void *function = dlsym(handle, name);
@@ -19,11 +24,18 @@ static void *find(struct link_map *handle, const char *name, bool *complete) {
   return function;
 }
 
+static bool is_loaded(const char *name) {
+  void *handle = dlopen(name, RTLD_LAZY | RTLD_NOLOAD);
+  if (handle) dlclose(handle);
+  return handle != NULL;
+}
+
 const struct site_library *library_load(const char **problem) {
   static char text[PATH_MAX];
   if (loaded) return &library;
   const char *path = getenv("LAM_FABRIC_LOAD");
   if (!path || !*path) path = "libfabric.so.1";
+  verbs_of_program = is_loaded(VERBS);
   // Global, as providers in files of their own would look for its other functions in the library with its soname.
   struct link_map *handle = dlopen(path, RTLD_NOW | RTLD_GLOBAL);
   bool complete = handle != NULL;
@@ -44,22 +56,34 @@ const struct site_library *library_load(const char **problem) {
   return &library;
 }
 
-static bool is_loaded(const char *name) {
-  void *handle = dlopen(name, RTLD_LAZY | RTLD_NOLOAD);
-  if (handle) dlclose(handle);
-  return handle != NULL;
+static void save_handlers(void) {
+  for (int signal = 1; signal < NSIG; signal++) sigaction(signal, NULL, &handlers[signal]);
 }
 
 static bool handler_changed(int signal, struct sigaction *now) {
   return sigaction(signal, NULL, now) == 0 && now->sa_handler != handlers[signal].sa_handler;
 }
 
+// unload_verbs_drivers closes what libibverbs opens and never closes. They would keep it loaded, with the GUIDs of this
+// host's adapters, which it takes for those of the next host.
+static void unload_verbs_drivers(void) {
+  for (const char *name = later_names; !verbs_of_program && name < later_names + later_size; name += strlen(name) + 1) {
+    void *handle = dlopen(name, RTLD_LAZY | RTLD_NOLOAD);
+    if (!handle) continue;
+    const bool driver = !strstr(name, VERBS) && dlsym(handle, "ibv_get_device_list");
+    dlclose(handle);
+    if (driver) dlclose(handle);
+  }
+  later_size = 0;
+}
+
 bool library_unload(void) {
   static const char *const keepers[] = {"librdmacm.so.1", "libpsm2.so.2", "libxpmem.so.0"};
   if (!loaded) return true;
   char *path = allocated(strdup(library.path));
-  library_save_handlers();
+  save_handlers();
   dlclose(loaded);
+  unload_verbs_drivers();
   struct sigaction now;
   for (int signal = 1; signal < NSIG; signal++) {  // destructors install what their constructors had found
     if (handler_changed(signal, &now)) sigaction(signal, &handlers[signal], NULL);
@@ -71,9 +95,7 @@ bool library_unload(void) {
   return gone;
 }
 
-void library_save_handlers(void) {
-  for (int signal = 1; signal < NSIG; signal++) sigaction(signal, NULL, &handlers[signal]);
-}
+void library_begin_opening(void) { save_handlers(); }
 
 // came_with_library reports whether code is in the site's library, or in one that was loaded later.
 static bool came_with_library(const void *code) {
@@ -84,7 +106,14 @@ static bool came_with_library(const void *code) {
   return object != NULL;
 }
 
-void library_restore_handlers(void) {
+void library_end_opening(void) {
+  const struct link_map *first = later_size == 0 && loaded ? loaded->l_next : NULL;
+  for (const struct link_map *object = first; object; object = object->l_next) {
+    const size_t size = strlen(object->l_name) + 1;
+    later_names = allocated(realloc(later_names, later_size + size));
+    memcpy(later_names + later_size, object->l_name, size);
+    later_size += size;
+  }
   struct sigaction now;
   for (int signal = 1; signal < NSIG; signal++) {
     if (handler_changed(signal, &now) && came_with_library((void *)now.sa_handler)) {

@@ -28,7 +28,7 @@ bool library_unload(void);
 // NULL. A `version` of NULL is the default one. It takes no lock of ours.
 void *library_function(const char *name, const char *version, const void *caller);
 
-// Between these calls the site's library may install signal handlers. They are replaced by the program's again, as
-// they would outlive their code.
-void library_save_handlers(void);
-void library_restore_handlers(void);
+// Between these calls the site's library may load others, and install signal handlers. These are replaced by the
+// program's again, as they would outlive their code.
+void library_begin_opening(void);
+void library_end_opening(void);

@@ -128,14 +128,14 @@ const char *provider_open(void) {
   list_init(&provider.free);
   list_init(&provider.transfers);
   leftovers_begin_opening();
-  library_save_handlers();
+  library_begin_opening();
   provider.library = library_load(&problem);
   if (provider.library) provider.info = choose_provider(provider.library, &problem);
-  if (provider.info) {
+  if (provider.library && provider.info) {
     provider.open = make_endpoint() && make_pool();
     problem = provider.open ? NULL : error_text;
   }
-  library_restore_handlers();
+  library_end_opening();
   leftovers_end_opening();
   if (problem) provider_close();
   return problem;

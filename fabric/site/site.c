@@ -80,12 +80,15 @@ static void publish(const struct endpoint *endpoint) {
 // open_provider loads the library anew for another stamp: providers remember the adapters and keys of a host.
 static void open_provider(uint64_t stamp) {
   if (site.given_up) return;
-  if (stamp != site.stamp) {
+  const bool anew = stamp != site.stamp;
+  if (anew) {
     provider_close();
     library_unload();
   }
   site.stamp = stamp;
   const char *problem = provider_is_open() ? NULL : provider_open();
+  if (!problem && anew && settings()->statistics)
+    (void)fprintf(stderr, "lampause fabric: uses %s\n", provider_describe());
   if (problem) pod_warn("%s: a rank falls back to sockets, which are slower; run lam doctor", problem);
 }
 

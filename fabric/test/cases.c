@@ -8,7 +8,8 @@
 #include "protocol/send.h"
 #include "test/site_world.h"
 
-enum { LONG = CHUNK_LIMIT + 5, FAULTS = 20 };
+// The Makefile gives these tests direct chunks of 100 KB.
+enum { TWO_CHUNKS = 200 * KILOBYTE, LONG = CHUNK_LIMIT + 5, FAULTS = 20 };
 
 static struct world *world;
 static struct rank *sender, *receiver;
@@ -249,9 +250,9 @@ static void direct_replies(void) {
   fresh_direct();
   size_t transfers = site_world_transfers();
   CHECK(send_with(FI_TAGGED | FI_COMPLETION, 1, LONG_EAGER_LIMIT) == 0 && outcome(sender) == 0);  // with no receive
-  CHECK(send_with(FI_TAGGED | FI_COMPLETION, 2, LONG) == 0 && post(FI_TAGGED, 2, 2 * (size_t)DIRECT_CHUNK) == 0);
+  CHECK(send_with(FI_TAGGED | FI_COMPLETION, 2, LONG) == 0 && post(FI_TAGGED, 2, TWO_CHUNKS) == 0);
   CHECK(outcome(receiver) == FI_ETRUNC && outcome(sender) == 0 && site_world_transfers() == transfers + 2);
-  CHECK(has_pattern(sink, 1, 2 * (size_t)DIRECT_CHUNK) && sink[2 * (size_t)DIRECT_CHUNK] == 0);
+  CHECK(has_pattern(sink, 1, TWO_CHUNKS) && sink[TWO_CHUNKS] == 0);
   start_read(REGION_KEY + 1);
   CHECK(outcome(sender) == FI_EACCES && world->on_site);
   memcpy(receiver->memory, source, REGION_SIZE);

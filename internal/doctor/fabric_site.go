@@ -62,8 +62,7 @@ func checkSite(ctx context.Context, links []string) []Result {
 	if p.Failed() {
 		return []Result{{Check: checkSiteFabric, Status: Warn, Detail: strings.TrimPrefix(p.Problem(), "this host: "), Cure: cureSiteFabric}}
 	}
-	provider, _, _ := strings.Cut(p.Ports[0], " ")
-	if core, _, _ := strings.Cut(provider, ";"); len(links) > 0 && slices.Contains([]string{"tcp", "net", "udp", "sockets"}, core) {
+	if core, _, _ := strings.Cut(p.Provider(), ";"); len(links) > 0 && slices.Contains([]string{"tcp", "net", "udp", "sockets"}, core) {
 		return []Result{{
 			Check: checkSiteFabric, Status: Warn, Detail: p.Ports[0] + ", which does not use " + links[0],
 			Cure: "--fabric ofi would gain nothing. Load a libfabric with a provider for that adapter, or change FI_PROVIDER",

@@ -82,6 +82,12 @@ func (p *Pair) Problem() string {
 	return p.Describe()
 }
 
+// Provider returns the name of the provider that the first host has opened for TrySite.
+func (p *Pair) Provider() string {
+	name, _, _ := strings.Cut(p.Ports[0], " ")
+	return name
+}
+
 // Library returns the path of the libfabric that the first host has loaded for TrySite.
 func (p *Pair) Library() string {
 	_, version, _ := strings.Cut(p.Ports[0], ", libfabric ")

@@ -9,12 +9,15 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/lampause/lampause/internal/mpilib"
 )
 
 // Variables for the site's libfabric.
 const (
 	LibraryVariable  = "LAM_FABRIC_LIBRARY"  // the user's choice of a file
 	LoadVariable     = "LAM_FABRIC_LOAD"     // the file that is loaded
+	CheckedVariable  = "LAM_FABRIC_CHECKED"  // the provider that has passed the check
 	ProviderVariable = "LAM_FABRIC_PROVIDER" // the site's value of FI_PROVIDER
 )
 
@@ -95,7 +98,7 @@ func Lookup(env []string, name string) (value string) {
 var listedLibfabric = regexp.MustCompile(`(?m)^\s*libfabric\.so\.1 => (/.*) \(0x`)
 
 // FindLibrary returns the libfabric for a process with env: the user's choice, or the one that the loader would give the
-// MPI library at the path caller. It returns "" to leave the search to dlopen(3), as for an MPI that calls that itself.
+// MPI library at the path caller. It returns "" to leave the search to the usual places.
 func FindLibrary(ctx context.Context, caller string, env []string) string {
 	if chosen := Lookup(env, LibraryVariable); chosen != "" || caller == "" {
 		return chosen
@@ -108,5 +111,5 @@ func FindLibrary(ctx context.Context, caller string, env []string) string {
 	if m := listedLibfabric.FindSubmatch(out); m != nil {
 		return string(m[1])
 	}
-	return ""
+	return mpilib.InOwnPath(caller, "libfabric.so.1") // Intel MPI calls dlopen(3)
 }

@@ -23,6 +23,12 @@ func WithoutLibfabric(path, search string) string {
 	return lib
 }
 
+// InOwnPath returns the library that dlopen(3) finds in the DT_RPATH or DT_RUNPATH of the ELF file at path, or "".
+func InOwnPath(path, name string) string {
+	_, dirs := dependencies(path)
+	return find(name, dirs)
+}
+
 func mayLoadLibfabric(lib, search string) bool {
 	if Links(lib, search, "libfabric.so") {
 		return true

@@ -93,6 +93,9 @@ func (v vars) keepSiteProvider(t Target) {
 			v[siteProviderVariable] = chosen
 		}
 	}
+	if library := v["I_MPI_OFI_LIBRARY"]; library != "" && library != FabricLibrary {
+		v.setDefault("LAM_FABRIC_LIBRARY", library)
+	}
 }
 
 // FabricSettings returns the entries of env by which users and sites configure the provider.

@@ -31,3 +31,23 @@ func TestFabric(t *testing.T) {
 		t.Errorf("without the option: %v", task)
 	}
 }
+
+// With --fabric ofi the site's choice of a provider reaches lampause's library, wherever it was made.
+func TestSiteProvider(t *testing.T) {
+	env := Make([]string{"FI_PROVIDER=verbs", "I_MPI_OFI_LIBRARY=/opt/libfabric.so.1"}, Target{Pod: true, Fabric: "ofi"})
+	if got := parse(env); got["FI_PROVIDER"] != "lam" || got[siteProviderVariable] != "verbs" || got["LAM_FABRIC_LIBRARY"] != "/opt/libfabric.so.1" {
+		t.Errorf("from the environment: %v", got)
+	}
+	if got := parse(Overrule(append(env, "FI_PROVIDER=cxi"), "app", nil)); got["FI_PROVIDER"] != "lam" || got[siteProviderVariable] != "cxi" {
+		t.Errorf("from a module: %v", got)
+	}
+	for given, want := range map[string]string{
+		"-x FI_PROVIDER=efa":                  "-x FI_PROVIDER=lam -x LAM_FABRIC_PROVIDER=efa",
+		"-genv FI_PROVIDER efa":               "-genv FI_PROVIDER lam -genv LAM_FABRIC_PROVIDER efa",
+		"--mca mtl_ofi_provider_include psm2": "--mca mtl_ofi_provider_include lam -x LAM_FABRIC_PROVIDER=psm2",
+	} {
+		if got := OverruleOptions(env, "mpirun", strings.Fields("mpirun "+given+" app")); strings.Join(got, " ") != "mpirun "+want+" app" {
+			t.Errorf("%s: %q", given, got)
+		}
+	}
+}

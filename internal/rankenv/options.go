@@ -41,10 +41,22 @@ func (v vars) overruleOption(o mpilib.Option) []string {
 	with := maps.Clone(v)
 	with[key] = value
 	with.selectAgain(v.target())
+	var words []string
 	if value, kept := with[key]; kept {
-		return o.WithValue(value)
+		words = o.WithValue(value)
 	}
-	return nil
+	if chosen := with[siteProviderVariable]; chosen != v[siteProviderVariable] && key != siteProviderVariable {
+		words = append(words, settingLike(o, siteProviderVariable, chosen)...)
+	}
+	return words
+}
+
+// settingLike returns an option that sets a variable for the same ranks as o does.
+func settingLike(o mpilib.Option, name, value string) []string {
+	if matches(o.Name, "env", "genv") {
+		return []string{"-" + o.Name, name, value}
+	}
+	return []string{"-x", name + "=" + value}
 }
 
 const (

@@ -117,6 +117,10 @@ func TestSiteFabricFallsBack(t *testing.T) {
 		if bench.SumFabricCounters(said).Carried() != job.FabricOFI || strings.Contains(said, "falls back") {
 			t.Errorf("without a fault:\n%s", said)
 		}
+		r := c.startCommand(fabricLimit, "mpirun", strings.Fields("--fabric ofi -x LAM_FABRIC_STATS=1 -x FI_PROVIDER=sockets -ppn 1 -n 2 "+crowdedOpenMPI+" "+dir+"/fabric 1 ssend")...)
+		if r.endsWith(0); strings.Count(r.err.String(), "uses sockets on") != 2 {
+			t.Errorf("want the provider that an option names:\n%s", r.err.String())
+		}
 		for script, why := range map[string]string{
 			"export FI_PROVIDER=cxi":                                   "n1: .* has no provider .* for FI_PROVIDER=cxi",
 			"export LAM_FABRIC_LIBRARY=/absent":                        "cannot be loaded .*/absent",

@@ -97,7 +97,7 @@ func layers() []struct {
 		{"internal/filever", nil, "a leaf"},
 		{"internal/fileid", nil, "a leaf"},
 		{"internal/host/companion", nil, "a leaf"},
-		{"internal/fabriccheck", []string{"internal/host/companion"}, "runs the check of a fabric"},
+		{"internal/fabriccheck", []string{"internal/host/companion", "internal/mpilib"}, "runs the check of a fabric"},
 		{"internal/host/logfile", nil, "a leaf"},
 		{"lamd/internal/keylock", nil, "a leaf"},
 		{"lamd/internal/logind", []string{"internal/kernel/procfs"}, "a leaf"},

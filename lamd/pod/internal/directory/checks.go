@@ -37,7 +37,8 @@ func (u usage) key() string {
 
 // verdict is the result of a check between the first two pods, which holds for the whole job.
 type verdict struct {
-	Library string `json:"library,omitempty"` // its path; "" if the check has failed
+	Library  string `json:"library,omitempty"` // its path; "" if the check has failed
+	Provider string `json:"provider,omitempty"`
 }
 
 // checks has the verdicts that a pod knows, and its end of a check that the first pod runs.
@@ -134,7 +135,7 @@ func (d *Directory) runCheck(ctx context.Context, u usage, self, other job.PodAd
 		return a.Step
 	}
 	pair := fabriccheck.Pair{Hosts: [2]fabriccheck.Host{{Do: here.Do}, {Do: there}}}
-	pair.TrySite(ctx, append(slices.Clip(u.Env), fabriccheck.LoadVariable+"="+fabriccheck.FindLibrary(ctx, u.Caller, u.Env)))
+	pair.TrySite(ctx, append(slices.Clip(u.Env), fabriccheck.CheckedVariable+"=", fabriccheck.LoadVariable+"="+fabriccheck.FindLibrary(ctx, u.Caller, u.Env)))
 	if there(ctx, fabriccheck.Order{Stop: true}); unreached != nil {
 		return verdict{}, unreached
 	}
@@ -144,7 +145,7 @@ func (d *Directory) runCheck(ctx context.Context, u usage, self, other job.PodAd
 		return verdict{}, nil
 	}
 	d.cfg.Log.Info().Str("ports", pair.Describe()).Msg("the site's libfabric has passed its check")
-	return verdict{Library: pair.Library()}, nil
+	return verdict{Library: pair.Library(), Provider: pair.Provider()}, nil
 }
 
 func (d *Directory) warnOfTCP(why string) {

@@ -50,7 +50,7 @@ func TestVerdicts(t *testing.T) {
 	t.Setenv("SLINGSHOT_VNIS", "1234")
 	p := newPods(t, 3)
 	settings := p.connect(2, "env LAM_FABRIC_PROVIDER=tcp", "open ").readSettings()
-	for _, want := range []string{`^env LAM_FABRIC_LOAD=/.*/libfabric.so.1$`, `^env SLINGSHOT_VNIS=1234$`, `^env SLINGSHOT_SVC_IDS$`, `^ready \w+$`} {
+	for _, want := range []string{`^env LAM_FABRIC_LOAD=/.*/libfabric.so.1$`, `^env LAM_FABRIC_CHECKED=tcp`, `^env SLINGSHOT_VNIS=1234$`, `^env SLINGSHOT_SVC_IDS$`, `^ready \w+$`} {
 		if !slices.ContainsFunc(settings, regexp.MustCompile(want).MatchString) {
 			t.Errorf("want %s in %q", want, settings)
 		}

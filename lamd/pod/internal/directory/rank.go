@@ -82,7 +82,7 @@ func (d *Directory) writeLines(ctx context.Context, r *rank, to io.Writer) {
 
 func (d *Directory) sendSettings(ctx context.Context, r *rank, u usage) {
 	v, err := d.findVerdict(ctx, u)
-	settings := append(d.cfg.Site().Settings(), fabriccheck.LoadVariable+"="+v.Library)
+	settings := append(d.cfg.Site().Settings(), fabriccheck.LoadVariable+"="+v.Library, fabriccheck.CheckedVariable+"="+v.Provider)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err != nil || v.Library == "" {
