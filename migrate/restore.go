@@ -69,6 +69,9 @@ type Config struct {
 	// Standby, if set, has the processes and their bulk at the epoch of the image. Restore takes it over, or
 	// else kills it, unless it fails before.
 	Standby *Standby
+	// SharedCredentials has the threads of a process share their credentials in the kernel, as before the restart. An RDMA
+	// adapter's files refuse a thread with other ones than that which opened them. Source: ib_safe_file_access in rdma/ib.h.
+	SharedCredentials bool
 	// Hollow says that the image lacks the bulk, so that nothing but Standby will do.
 	Hollow bool
 	// OldPrograms are directories with earlier builds of lampause, for an image that has no copy of those that

@@ -106,6 +106,11 @@ func (b *builder) kept(ctx context.Context, p *rebuilt) error {
 	}
 	want, notes := process.Permitted(have, p.img, os.Geteuid() == 0 && procfs.AllowsSetgroups(p.f.Leader().TID))
 	want.Cwd = cmp.Or(want.CwdInside, want.Cwd)
+	if b.cfg.SharedCredentials {
+		if err := restoreFirstThread(ctx, p.f, want); err != nil {
+			return err
+		}
+	}
 	left, err := process.Restore(ctx, p.f, want)
 	for _, text := range notes {
 		b.noteAttribute(p.img.PID, text)

@@ -83,13 +83,13 @@ bool library_unload(void) {
   char *path = allocated(strdup(library.path));
   save_handlers();
   dlclose(loaded);
-  unload_verbs_drivers();
+  bool gone = !is_loaded(path);  // providers in files of their own keep it loaded
+  if (gone) unload_verbs_drivers();
   struct sigaction now;
   for (int signal = 1; signal < NSIG; signal++) {  // destructors install what their constructors had found
     if (handler_changed(signal, &now)) sigaction(signal, &handlers[signal], NULL);
   }
   loaded = NULL;
-  bool gone = !is_loaded(path);
   for (size_t i = 0; i < COUNT(keepers); i++) gone = gone && !is_loaded(keepers[i]);
   free(path);
   return gone;

@@ -91,7 +91,10 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error 
 		Abstract: e.streams.AbstractNames(),
 		Verified: true, // by the daemon, before the order
 		Fatal:    true, // as in New
-		Files:    job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Guard: e.cfg.Guard, Permit: e.cfg.permit, AwaitLocks: job.LocksOutlive,
+
+		SharedCredentials: e.cfg.Pod.Spec.Fabric == job.FabricOFI,
+
+		Files: job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Guard: e.cfg.Guard, Permit: e.cfg.permit, AwaitLocks: job.LocksOutlive,
 	}
 	if b.order == nil {
 		cfg.Ahead = &migrate.Ahead{Await: b.connect, Private: private, Covered: e.cfg.Pod.Spec.Covers}

@@ -112,7 +112,7 @@ case_ofi() {
 	start ofi received 128
 	survivors=$(pidof received)
 	for loss in 1 2; do
-		for _ in 1 2 3; do
+		for _ in $(seq $((4 - loss))); do
 			checkpoint
 			await_rounds 2
 		done
@@ -130,7 +130,12 @@ case_ofi() {
 	done
 	user "lam drain $host" || fail "no move"
 	await_rounds 7
+	checkpoint
+	await_rounds 1
 	finish
+	for h in h1 h2 h3; do
+		! on $h dmesg | grep 'changed security contexts' || fail "the threads of a restarted rank on $h have different credentials"
+	done
 	has 3 'socket_bytes=0 .*ofi_bytes=[1-9]' /tmp/err || fail "not all messages went over the site's libfabric"
 }
 
