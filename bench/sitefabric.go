@@ -94,29 +94,36 @@ func (m siteMPI) ways(c *Cluster) []way {
 	return []way{{name: "lampause", run: ours}, {name: "directly", run: direct}}
 }
 
-// compareSiteFabric measures sitePart, and returns its rows.
-func (s *Suite) compareSiteFabric(ctx context.Context) (_ []Row, err error) {
-	if !slices.Contains(s.Parts, sitePart) {
-		return nil, nil
-	}
-	c, err := Boot(ctx, BootOptions{Lam: s.Lam, Dir: s.dir, Nodes: 2, Spares: 1, Slots: 2, Network: job.NetworkHost})
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, c.Halt(ctx)) }()
-	c.warm = false
-	var l rows
-	for _, bin := range strings.Split(s.SiteMPIs, ",") {
-		m := findSiteMPI(bin)
-		s.Log.Info().Str("part", sitePart).Str("mpi", m.describe(ctx)).Msg("measuring")
-		if err := s.compareSiteMPI(ctx, c, m, &l); err != nil {
-			return l.list, fmt.Errorf("bench: %s: %w", sitePart, err)
-		}
-	}
-	return l.list, nil
+// siteComparison is a run of sitePart.
+type siteComparison struct {
+	suite   *Suite
+	cluster *Cluster
+	rows    rows
 }
 
-func (s *Suite) compareSiteMPI(ctx context.Context, c *Cluster, m siteMPI, l *rows) error {
+// measure does nothing unless the part is named.
+func (r *siteComparison) measure(ctx context.Context) (err error) {
+	s := r.suite
+	if !slices.Contains(s.Parts, sitePart) {
+		return nil
+	}
+	if r.cluster, err = Boot(ctx, BootOptions{Lam: s.Lam, Dir: s.dir, Nodes: 2, Spares: 1, Slots: 2, Network: job.NetworkHost}); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.cluster.Halt(ctx)) }()
+	r.cluster.warm = false
+	for bin := range strings.SplitSeq(s.SiteMPIs, ",") {
+		m := findSiteMPI(bin)
+		s.Log.Info().Str("part", sitePart).Str("mpi", m.describe(ctx)).Msg("measuring")
+		if err := r.compareMPI(ctx, m); err != nil {
+			return fmt.Errorf("bench: %s: %w", sitePart, err)
+		}
+	}
+	return nil
+}
+
+func (r *siteComparison) compareMPI(ctx context.Context, m siteMPI) error {
+	s := r.suite
 	if err := m.Build(ctx, s.dir, append([]string{Trips}, s.Kernels...)...); err != nil {
 		return err
 	}
@@ -130,21 +137,21 @@ func (s *Suite) compareSiteMPI(ctx context.Context, c *Cluster, m siteMPI, l *ro
 			programs = append(programs, s.Kernels...)
 		}
 		for _, program := range programs {
-			all, err := s.compare(ctx, m.ways(c), program)
+			all, err := s.compare(ctx, m.ways(r.cluster), program)
 			if err != nil {
 				return err
 			}
 			for _, one := range all {
-				l.siteFabric(m.describe(ctx)+" over "+provider, one, provider == "tcp")
+				r.addRows(m.describe(ctx)+" over "+provider, one, provider == "tcp")
 			}
 		}
 	}
 	return nil
 }
 
-// siteFabric adds a comparison of sitePart, with the ratios of its rounds.
-func (l *rows) siteFabric(title string, c Comparison, judged bool) {
-	ours, theirs := c.Ways[0], c.Ways[1]
+// addRows adds a comparison, with the ratios of its rounds.
+func (r *siteComparison) addRows(title string, c Comparison, judged bool) {
+	l, ours, theirs := &r.rows, c.Ways[0], c.Ways[1]
 	l.add(title+", "+c.What, c.Unit, ours.Sample, "--fabric ofi")
 	l.add("  "+theirs.Name, c.Unit, theirs.Sample, "under its own launcher")
 	ratio := Summarize(Ratios(ours.Sample.Values, theirs.Sample.Values))

@@ -151,9 +151,9 @@ func (s *Suite) Run(ctx context.Context) (Result, error) {
 		s.Log.Warn().Float64("load", s.result.Machine.Load).Msg("the machine is not quiet; the figures will be worse than they could be")
 	}
 	if err = s.runShared(ctx); err == nil {
-		site, failed := s.compareSiteFabric(ctx)
-		err = errors.Join(failed, s.compareFabric(ctx), fast.measure(ctx))
-		s.result.speed = append(site, fast.list...)
+		site := siteComparison{suite: s}
+		err = errors.Join(site.measure(ctx), s.compareFabric(ctx), fast.measure(ctx))
+		s.result.speed = slices.Concat(site.rows.list, fast.list)
 	}
 	return s.result, err
 }

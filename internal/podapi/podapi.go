@@ -26,8 +26,8 @@ import (
 //
 // Releases up to 2683f688 all state 1, although they differ. Version 2 is what 2683f688 speaks. Version 3 adds
 // Event.Loss, and version 4 the pairing among pods. Version 5 adds job.Spec.WarmSpare and PhaseRequest.Replicated.
-// Version 6 adds job.Spec.PIDs.
-const Version = 6
+// Version 6 adds job.Spec.PIDs, and version 7 PathFabric.
+const Version = 7
 
 // OldestVersion is the oldest protocol whose supervisors this lamd can drive.
 const OldestVersion = 2

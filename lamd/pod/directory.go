@@ -8,39 +8,48 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/rs/zerolog"
+
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/fabriccheck"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/fabric"
+	"github.com/lampause/lampause/lamd/pod/hostnet"
 	"github.com/lampause/lampause/lamd/pod/internal/directory"
 )
 
-// newDirectory returns the directory for --fabric ofi, which reaches those of other pods through the daemons.
-func newDirectory(s *supervisor, cfg fabric.Config) *directory.Directory {
-	lamd, self := podapi.Client(s.lamdSocket()), s.spec.Placement.Pod
+// directoryPod is what the directory for --fabric ofi knows of its pod.
+type directoryPod struct {
+	spec   *podapi.PodSpec
+	uid    int
+	link   podLink
+	onHost *hostnet.Network // may be nil
+	lamd   *http.Client     // by which it reaches the directories of other pods
+}
+
+func (p directoryPod) newDirectory(cfg fabric.Config, log zerolog.Logger) *directory.Directory {
 	return directory.New(directory.Config{
-		Self: self, Node: s.spec.Node, Book: s.link.Book, Incarnation: cfg.Incarnation, Warn: cfg.Warn, Log: s.log,
-		Site: func() fabriccheck.Site {
-			site := fabriccheck.Site{Link: rankenv.PodLink, Job: fmt.Sprint(s.owner.UID, s.spec.Job, s.spec.Spec.Dir), OneNode: len(s.spec.Layout) == 1}
-			if s.onHost != nil {
-				site.Link = s.onHost.Interface()
-			}
-			return site
-		},
-		Ask: func(ctx context.Context, pod job.PodAddress, question json.RawMessage) (json.RawMessage, error) {
-			return askDirectory(ctx, lamd, podapi.FabricRequest{Job: s.spec.Job, From: self, To: pod.Pod, Host: pod.Host, Question: question})
-		},
+		Self: p.spec.Placement.Pod, Node: p.spec.Node, Book: p.link.Book, Site: p.describeSite, Ask: p.askPod,
+		Incarnation: cfg.Incarnation, Warn: cfg.Warn, Log: log,
 	})
 }
 
-func askDirectory(ctx context.Context, lamd *http.Client, q podapi.FabricRequest) (json.RawMessage, error) {
-	body, err := json.Marshal(q)
+func (p directoryPod) describeSite() fabriccheck.Site {
+	site := fabriccheck.Site{Link: rankenv.PodLink, Job: fmt.Sprint(p.uid, p.spec.Job, p.spec.Spec.Dir), OneNode: len(p.spec.Layout) == 1}
+	if p.onHost != nil {
+		site.Link = p.onHost.Interface()
+	}
+	return site
+}
+
+func (p directoryPod) askPod(ctx context.Context, pod job.PodAddress, question json.RawMessage) (json.RawMessage, error) {
+	body, err := json.Marshal(podapi.FabricRequest{Job: p.spec.Job, From: p.spec.Placement.Pod, To: pod.Pod, Host: pod.Host, Question: question})
 	if err != nil {
 		return nil, err
 	}
-	answer, err := apierror.Do(ctx, lamd, http.MethodPost, "http://lamd"+podapi.PathFabric, bytes.NewReader(body))
+	answer, err := apierror.Do(ctx, p.lamd, http.MethodPost, "http://lamd"+podapi.PathFabric, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
@@ -20,7 +21,7 @@ func (s *supervisor) listenFabric() (err error) {
 		Name: rankenv.FabricSocket + s.suffix, Warn: s.events.Warn, Incarnation: func() job.Incarnation { return s.currentHeader().Incarnation },
 	}
 	if s.spec.Spec.Fabric == job.FabricOFI {
-		s.directory = newDirectory(s, cfg)
+		s.directory = directoryPod{&s.spec, s.owner.UID, s.link, s.onHost, podapi.Client(s.lamdSocket())}.newDirectory(cfg, s.log)
 		cfg.Directory = s.directory.Serve
 	}
 	if s.spec.Spec.Fabric != "" {

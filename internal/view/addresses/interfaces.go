@@ -46,11 +46,11 @@ func (c *socketCall) decodeInterfaces() func() {
 // They are found by the real addresses of the present host, and closed before each checkpoint.
 const hostView = "lampause-host\n"
 
-// seesHost reports whether the caller has that name.
-func (c *socketCall) seesHost() bool {
+// seesHost reports whether a thread has that name.
+func seesHost(t *intercept.Thread) bool {
 	var name []byte
-	err := c.Thread.AsInit(func() (err error) {
-		name, err = procfs.Read(c.Thread.ID, "comm")
+	err := t.AsInit(func() (err error) {
+		name, err = procfs.Read(t.ID, "comm")
 		return err
 	})
 	return err == nil && string(name) == hostView

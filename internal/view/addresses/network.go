@@ -102,7 +102,7 @@ func (c *socketCall) decode() func() {
 			return c.tellUnixName
 		}
 	default:
-		if answer := c.decodeInterfaces(); answer != nil && (c.NR == unix.SYS_SOCKET || !c.seesHost()) {
+		if answer := c.decodeInterfaces(); answer != nil && (c.NR == unix.SYS_SOCKET || !seesHost(&c.Thread)) {
 			return answer
 		}
 	}

@@ -1,6 +1,7 @@
 package fabric
 
 import (
+	"context"
 	"crypto/rand"
 	"io"
 	"net"
@@ -16,6 +17,10 @@ func TestRequests(t *testing.T) {
 	var incarnation atomic.Uint32
 	name, warned := "@"+rand.Text(), make(chan string, 1)
 	s, err := Listen(Config{
+		Directory: func(_ context.Context, conn io.ReadWriteCloser) {
+			_, _ = io.CopyN(conn, conn, int64(len("more\n")))
+			conn.Close()
+		},
 		Name: name, Warn: func(text string) { warned <- text }, Incarnation: func() job.Incarnation { return job.Incarnation(incarnation.Add(1)) },
 	})
 	if err != nil {
@@ -39,6 +44,9 @@ func TestRequests(t *testing.T) {
 	send("warn " + strings.Repeat("x", 2*longestLine))
 	if text := <-warned; len(text) > longestLine || !strings.HasPrefix(text, "x") {
 		t.Errorf("warning %q", text)
+	}
+	if got, err := io.ReadAll(send("directory\nmore\n")); err != nil || string(got) != "more\n" {
+		t.Errorf("the directory got %q, %v", got, err)
 	}
 	for _, c := range [][2]string{{"what\n", ""}, {"incarnation\n", "1\n"}, {"incarnation\n", "2\n"}} {
 		if got, err := io.ReadAll(send(c[0])); err != nil || string(got) != c[1] || s.Asked() != (c[1] != "") {

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/fabriccheck"
 	"github.com/lampause/lampause/job"
 )
@@ -102,7 +102,7 @@ func (c *client) wants(want ...string) {
 }
 
 func TestLookups(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		p := newPods(t, 2)
 		a := p.connect(0, "publish a 1:aa", "find b 127.0.0.2", "find c 127.0.0.1")
 		a.wants()
@@ -126,7 +126,7 @@ func TestLookups(t *testing.T) {
 
 // One rank that closes its provider makes all others do so once, also in a pod that only knows one of its peers.
 func TestGenerations(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		p := newPods(t, 4)
 		a, b, c := p.connect(0, "publish a 1:"), p.connect(1, "publish b 1:", "find a 127.0.0.1", "find c 127.0.0.3"), p.connect(2, "publish c 1:")
 		apart, opening := p.connect(3, "publish d 1:"), p.connect(0)
@@ -155,7 +155,7 @@ func TestGenerations(t *testing.T) {
 
 // A pod that is still in an earlier incarnation neither gets contacts nor gives any.
 func TestIncarnations(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		p := newPods(t, 2)
 		p.incarnations[0].Store(1)
 		a, b := p.connect(0, "publish a 2:", "find b 127.0.0.2"), p.connect(1, "publish b 1:", "find a 127.0.0.1")
@@ -169,7 +169,7 @@ func TestIncarnations(t *testing.T) {
 }
 
 func TestUnreachablePod(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		p := newPods(t, 2)
 		p.cut.Store(true)
 		a := p.connect(1, "open ")

@@ -1,8 +1,11 @@
 package directory
 
 import (
+	"bufio"
 	"context"
 	"crypto/rand"
+	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,8 +18,6 @@ import (
 	"github.com/lampause/lampause/internal/check/software"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/host/companion"
-	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/pod/fabric"
 )
 
 // build makes targets of fabric/Makefile beside the test's program, where package companion finds them.
@@ -81,6 +82,35 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
+// listen serves the socket of the first pod as package fabric does.
+func (p *pods) listen(name string) {
+	l, err := new(net.ListenConfig).Listen(p.t.Context(), "unix", name)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	context.AfterFunc(p.t.Context(), func() { l.Close() })
+	serve := func(conn net.Conn) {
+		defer conn.Close()
+		in := bufio.NewReader(conn)
+		switch line, _ := in.ReadString('\n'); line {
+		case "directory\n":
+			p.all[0].Serve(p.t.Context(), struct {
+				io.Reader
+				io.WriteCloser
+			}{in, conn})
+		case "incarnation\n":
+			_, _ = io.WriteString(conn, "0\n")
+		default:
+			p.warnings <- line
+		}
+	}
+	p.running.Go(func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			p.running.Go(func() { serve(conn) })
+		}
+	})
+}
+
 // TestLibrary runs fabric/test/provider.c, with its threads and checkpoints, over the providers of real versions of libfabric.
 func TestLibrary(t *testing.T) {
 	tier.Cluster(t)
@@ -93,13 +123,7 @@ func TestLibrary(t *testing.T) {
 		for _, provider := range []string{"tcp", "shm"} {
 			t.Run(name+"/"+provider, func(t *testing.T) {
 				p, socket := newPods(t, 1), "@"+rand.Text()
-				server, err := fabric.Listen(fabric.Config{
-					Name: socket, Incarnation: func() job.Incarnation { return 0 }, Warn: p.all[0].cfg.Warn, Directory: p.all[0].Serve,
-				})
-				if err != nil {
-					t.Fatal(err)
-				}
-				p.running.Go(func() { _ = server.Run(t.Context()) })
+				p.listen(socket)
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 				defer cancel()
 				// Older sanitizers fail with random addresses. libfabric leaks a little when it is unloaded.
