@@ -20,7 +20,7 @@ const (
 	doLook    = "look"    // lookOrder -> Facts
 	doExamine = "examine" // examineOrder -> []doctor.Result
 	doTry     = "try"     // trial.Order -> trial.Answer
-	doFabric  = "fabric"  // fabriccheck.Order -> doctor.FabricAnswer
+	doFabric  = "fabric"  // fabriccheck.Order -> fabriccheck.Answer
 	doListen  = "listen"  // listenOrder -> nothing
 	doReach   = "reach"   // reachOrder -> []unreached
 	doProbe   = "probe"   // probeOrder -> netprobe.Reply

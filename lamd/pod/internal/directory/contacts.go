@@ -26,7 +26,6 @@ type contacts struct {
 	own     bool               // they are this pod's
 	known   map[string]string  // by id
 	waiting map[string][]*rank // by id
-	untold  bool               // the pod may be in an earlier generation
 	asking  bool               // a goroutine fetches them
 }
 
@@ -101,7 +100,7 @@ func (d *Directory) fetchContacts(g *generation, c *contacts) bool {
 	if d.catchUp(a.moment); d.now != g {
 		return false
 	}
-	c.known, c.untold = a.Contacts, false
+	c.known = a.Contacts
 	c.answerWaiting()
 	c.asking = len(c.waiting) > 0
 	return c.asking

@@ -124,9 +124,7 @@ func (d *Directory) advance(to moment) {
 	}
 	for ip, c := range old.pods {
 		if to.Incarnation == old.Incarnation && !c.own {
-			next := d.contactsOf(ip)
-			next.untold = true
-			d.follow(next)
+			d.follow(d.contactsOf(ip)) // the question tells that pod of the new generation
 		}
 	}
 }
