@@ -11,7 +11,7 @@ import (
 func TestRefusal(t *testing.T) {
 	for path, want := range map[string]string{
 		"/dev/nvidia0": "NVIDIA GPU", "/dev/nvidia-uvm": "NVIDIA GPU", "/dev/kfd": "AMD GPU", "/dev/dri/renderD128": "a GPU",
-		"/dev/infiniband/uverbs0": "--fabric rdma", "anon_inode:[infinibandevent]": "RDMA",
+		"/dev/infiniband/uverbs0": "--fabric ofi or rdma", "anon_inode:[infinibandevent]": "RDMA",
 		"/dev/infiniband": "", "/dev/null": "", "/home/dev/nvidia0": "", "": "",
 	} {
 		if got := Refusal(path); !strings.Contains(got, want) || (got == "") != (want == "") {

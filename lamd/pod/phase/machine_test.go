@@ -382,7 +382,7 @@ func TestStageNames(t *testing.T) {
 			t.Errorf("%#v is %s", s, s)
 		}
 	}
-	if podapi.Version != 6 {
+	if podapi.Version != 7 {
 		t.Error("the protocol changed: check the supervisor's answers")
 	}
 }
