@@ -34,7 +34,7 @@
 //
 // A system call with a timeout that the stop interrupted resumes with its remaining time, and a
 // blocking write with its remaining bytes. For some calls this needs a page that stays in the
-// process; the DESIGN.md of pause/ gives the reasons.
+// process; DESIGN.md gives the reasons.
 //
 // # Undo before do
 //
