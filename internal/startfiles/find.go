@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	mostFiles  = 1000
+	mostFiles  = 1000     // that are recorded, as reading them delays the start of the job
 	scriptHead = 16 << 10 // bytes of a script that are searched
 )
 
