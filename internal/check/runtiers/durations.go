@@ -14,7 +14,7 @@ const (
 	durationsFile   = ".ci/durations"
 	durationsHeader = "# Seconds that tests take in a sample, on 2 cores. LAM_TEST_RECORD=1 renews those that run: docs/testing.md.\n"
 
-	unknownSeconds = 30
+	unknownSeconds = 30 // what a test counts until it has an entry
 	raceSlowdown   = 2
 )
 

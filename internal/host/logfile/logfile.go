@@ -17,7 +17,7 @@ import (
 	"github.com/lampause/lampause/internal/wait"
 )
 
-// Bounds of a log.
+// Bounds of a log. It lies in the runtime directory, which is often in memory.
 const (
 	most  = 8 << 20 // bytes
 	every = time.Minute
