@@ -98,7 +98,7 @@ func TestMissingReferences(t *testing.T) {
 	}
 	_, got, _ := strings.Cut(md.String(), "|---|---|---|---|\n")
 	if d := cmp.Diff(`| lost | 0 s |  |  |
-| – c984175b | failed: too many open files |  |  |
+| – release 0.3 | failed: too many open files |  |  |
 | stall of 10 MB under lam sbatch and srun | skipped: none answers |  |  |
 `, got); d != "" {
 		t.Error(d)

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/bench"
+	"github.com/lampause/lampause/internal/host/version"
 )
 
 // buildBaseline builds commit $1 of the repository in the working directory, and makes $2 the directory
@@ -40,7 +41,7 @@ func earlier(ctx context.Context, s *bench.Suite, commit, named string, parts ..
 	}
 	lam, err := built(ctx, s, commit)
 	if err != nil {
-		s.Log.Warn().Err(err).Msg("no programs of " + commit + "; a shallow clone needs git fetch --unshallow")
+		s.Log.Warn().Err(err).Msg("no programs of " + version.Numbered(commit) + "; a shallow clone needs git fetch --unshallow")
 	}
 	return lam, nil
 }
@@ -55,7 +56,7 @@ func built(ctx context.Context, s *bench.Suite, commit string) (string, error) {
 	if _, err := os.Stat(lam); err == nil {
 		return lam, nil
 	}
-	s.Log.Info().Str("commit", commit).Msg("building")
+	s.Log.Info().Str("commit", commit).Msg("building " + version.Numbered(commit))
 	if said, err := exec.CommandContext(ctx, "sh", "-ec", buildBaseline, "sh", commit, dir).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, bytes.TrimSpace(said))
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/bench"
+	"github.com/lampause/lampause/internal/host/version"
 )
 
 func main() { os.Exit(run()) }
@@ -42,9 +43,9 @@ func run() int {
 		}
 		return nil
 	})
-	flag.StringVar(&s.BaselineLam, "baseline", "", "the lam `program` of commit "+bench.Baseline+", or its directory, for the part cpu (default: built from git, once)")
-	flag.StringVar(&s.ReleaseLam, "release", "", "the lam `program` of commit "+bench.Release+", or its directory, for the parts of full (default: likewise)")
-	flag.StringVar(&s.SwitchReleaseLam, "switch-release", "", "the lam `program` of commit "+bench.SwitchRelease+", or its directory, for the parts widestall and cost (default: likewise)")
+	flag.StringVar(&s.BaselineLam, "baseline", "", "the lam `program` of "+version.Numbered(bench.Baseline)+", or its directory, for the part cpu (default: built from git, once)")
+	flag.StringVar(&s.ReleaseLam, "release", "", "the lam `program` of "+version.Numbered(bench.Release)+", or its directory, for the parts of full (default: likewise)")
+	flag.StringVar(&s.SwitchReleaseLam, "switch-release", "", "the lam `program` of "+version.Numbered(bench.SwitchRelease)+", or its directory, for the parts widestall and cost (default: likewise)")
 	flag.IntVar(&s.PerNode, "ppn", 64, "`ranks` a node in the parts wide, widestall and serial; crowd has twice as many")
 	flag.DurationVar(&s.LAMMPSTime, "lammps-time", 20*time.Minute, "length of one run in the part "+bench.LAMMPSPart)
 	flag.DurationVar(&s.LAMMPSInterval, "lammps-interval", 0, "time between the checkpoints of LAMMPS (default: that of lam sbatch)")
