@@ -1,6 +1,6 @@
 // Package control is the protocol between the command line (lam, mpirun) and
 // lamd: HTTP/1.1 with JSON over the unix socket RUNTIME_DIR/NODE/lamd.sock.
-// docs/api.md has its paths and what they promise; its tables are made from the types and
+// docs/api.md has its paths and what they promise; its lists of fields are made from the types and
 // comments here, so these are written for people who do not read the source.
 //
 // A lamd that is not the leader passes requests on to it. Lists are arrays, streams are
@@ -47,7 +47,7 @@ type Node struct {
 	PIDMax  int          `json:"pid_max,omitempty"` // of its kernel; 0: not known
 	RDMA    []string     `json:"rdma,omitempty"`    // links by which programs could talk without TCP; ranks need --fabric
 	TCP     job.Speed    `json:"tcp,omitzero"`      // between the hosts, as measured when they were booted
-	Network string       `json:"network,omitempty"` // kind of the links of its pods: macvlan vxlan tap
+	Network string       `json:"network,omitempty"` // kind of the links of its pods: macvlan vxlan tap host
 	Ranks   []string     `json:"ranks"`             // "JOB:RANK"
 	Jobs    []job.ID     `json:"job"`
 	Boot    job.Boot     `json:"boot"`
@@ -73,12 +73,12 @@ type Job struct {
 	Restarts   int                `json:"restarts,omitempty"` // after it was stopped, as for a requeue
 	Moves      int                `json:"moves,omitempty"`    // live migrations: no rank went back
 	Moving     bool               `json:"moving,omitempty"`   // it is RECOVERING for a live migration
-	Placement  []job.PodPlacement `json:"placement"`
-	ExitCode   *int               `json:"exit_code"`         // nil until the job ended
-	Protected  string             `json:"protected"`         // YES, NO, AT_RISK
-	Exposed    string             `json:"exposed,omitempty"` // why no checkpoint succeeds, for a while or at all
-	Blocked    string             `json:"blocked,omitempty"` // says that its ranks wait for a reader of their output
-	Old        bool               `json:"old,omitempty"`     // as in Node
+	Placement  []job.PodPlacement `json:"placement"`          // where its pods are
+	ExitCode   *int               `json:"exit_code"`          // nil until the job ended
+	Protected  string             `json:"protected"`          // YES, NO, AT_RISK
+	Exposed    string             `json:"exposed,omitempty"`  // why no checkpoint succeeds, for a while or at all
+	Blocked    string             `json:"blocked,omitempty"`  // says that its ranks wait for a reader of their output
+	Old        bool               `json:"old,omitempty"`      // as in Node
 
 	// Submitted and Ended are times of the leader's wall clock, for people only. Zero: not known, and
 	// not yet.
@@ -100,8 +100,8 @@ type JobDetail struct {
 	Key         string           `json:"key,omitempty"`  // of its submission; the same after every restart
 	Pace        *job.Pace        `json:"pace,omitempty"` // of its checkpoints, where it is not the one of Spec
 	Incarnation job.Incarnation  `json:"incarnation"`
-	Book        []job.PodAddress `json:"book"`
-	Epochs      []EpochInfo      `json:"epochs"`
+	Book        []job.PodAddress `json:"book"`   // the addresses of its pods
+	Epochs      []EpochInfo      `json:"epochs"` // its committed checkpoints
 	Stored      *Stored          `json:"stored,omitempty"`
 	Bills       []Bill           `json:"bills"`
 	Reason      string           `json:"reason,omitempty"` // why it failed or is unprotected
@@ -125,7 +125,7 @@ type EpochInfo struct {
 	Bytes    int64                   `json:"bytes"`
 	NewBytes int64                   `json:"new_bytes"` // of Bytes: written for this epoch, not shared with earlier ones
 	StallMS  float64                 `json:"stall_ms"`
-	Copies   int64                   `json:"copies"`   // bytes of memory that copies of the ranks' took then, on all nodes
+	Copies   int64                   `json:"copies"`   // bytes that copies of the ranks' memory took then, on all nodes
 	Time     time.Time               `json:"time"`     // of the leader's wall clock, for people only
 	Replicas map[string][]job.NodeID `json:"replicas"` // pod index -> holders
 }
@@ -137,7 +137,7 @@ type Bill struct {
 	Pods        []job.PodIndex     `json:"pods"` // that were rebuilt: each went from its node in Lost to that in Spares
 	Lost        []job.NodeID       `json:"lost"`
 	Spares      []job.NodeID       `json:"spares"`
-	MS          map[string]float64 `json:"ms"`                // detect agree fence stop rollback restore rewire refill total lost_work
+	MS          map[string]float64 `json:"ms"`                // the durations of the event recovery.done, without _ms
 	Skipped     job.Epoch          `json:"skipped,omitempty"` // newer epoch of which no intact image was left
 	Cause       string             `json:"cause,omitempty"`
 	AtMS        int64              `json:"at_ms,omitempty"` // end of the recovery, Unix time by the leader's wall clock, for people only
@@ -146,10 +146,10 @@ type Bill struct {
 	Unharmed []job.PodIndex `json:"unharmed,omitempty"` // rebuilt pods that were not lost: they left a drained or shared node, or could not go back in place
 }
 
-// Submitted answers a submission, and a restart. Printed is the Cursor of a
-// restarted job, in its text form: what the ranks had printed at the epoch that
-// they go on from. Unread, in the same form, is how many of these bytes no client had
-// acknowledged by then. Normal says why one that was urgent goes on as a normal one.
+// Submitted answers a submission, and a restart. Printed is how much the ranks of a
+// restarted job had printed at the epoch that they go on from, as RANK.FD:OFFSET,...
+// Unread, in the same form, is how many of these bytes no client had acknowledged by then.
+// Normal says why one that was urgent goes on as a normal one.
 type Submitted struct {
 	Job     job.ID `json:"job"`
 	Printed string `json:"printed,omitempty"`
@@ -196,7 +196,7 @@ type Ended struct {
 	// Notes are lines about what recoveries could not put back, worst first.
 	Notes []string `json:"notes,omitempty"`
 
-	Warnings []string `json:"warnings,omitempty"` // as of Protection
+	Warnings []string `json:"warnings,omitempty"` // about its ranks, oldest first
 }
 
 // Event is a line of `lam events`. Data holds the fields named in

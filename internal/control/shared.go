@@ -19,7 +19,7 @@ type Shared struct {
 	Epoch job.Epoch `json:"epoch,omitempty"` // 0 is the newest
 
 	NoSpare    string         `json:"no_spare,omitempty"`    // replaces that of the job, unless it is empty
-	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // "" is job.ConflictRefuse
+	OnConflict job.OnConflict `json:"on_conflict,omitempty"` // "" means ConflictRefuse
 
 	BatchJob    string `json:"batch_job,omitempty"`    // replaces that of the job's Spec
 	OldPrograms string `json:"old_programs,omitempty"` // directories with earlier builds of lampause, separated by colons

@@ -60,7 +60,7 @@ func TestAPIPaths(t *testing.T) {
 	if len(served) < 20 {
 		t.Fatalf("only %d paths found: are they registered elsewhere now?", len(served))
 	}
-	for _, row := range regexp.MustCompile("(?m)^\\| `((?:GET|POST) /v1/[^ `]+)`").FindAllStringSubmatch(string(page), -1) {
+	for _, row := range regexp.MustCompile("(?m)^- `((?:GET|POST) /v1/[^ `]+)`").FindAllStringSubmatch(string(page), -1) {
 		if served[row[1]] == "" {
 			t.Errorf("docs/api.md: no node answers %s", row[1])
 		}
@@ -92,8 +92,8 @@ func expression(e ast.Expr) string {
 	return ""
 }
 
-// TestAPITypes: docs/api.md describes every type that its paths name, and those in these, as
-// the sources do.
+// TestAPITypes: docs/api.md has every field of the types that its paths name, and of those in
+// these, as the sources do. It omits the comments of types that only mpirun's paths name.
 func TestAPITypes(t *testing.T) {
 	const begin, end = "-update -->\n", "<!-- end -->"
 	old, err := os.ReadFile(apiPage)
@@ -106,17 +106,18 @@ func TestAPITypes(t *testing.T) {
 		t.Fatal("docs/api.md has no place for the types")
 	}
 	v := vocabularyOf(t)
-	for _, link := range regexp.MustCompile(`\[(\w+)\]\(#\w+\)`).FindAllStringSubmatch(head, -1) {
-		if v.types[link[1]] != nil {
-			v.want(link[1])
-		}
+	public, ofMpirun, ok := strings.Cut(head, "\n## Paths of mpirun\n")
+	if !ok {
+		t.Fatal("docs/api.md has no section for the paths of mpirun")
 	}
+	explained := v.linked(public)
+	v.sections = v.linked(public + ofMpirun)
 	var out strings.Builder
-	for i := 0; i < len(v.wanted); i++ { // describing one may ask for more
-		out.WriteString(v.describe(v.wanted[i]))
+	for _, name := range v.sections {
+		out.WriteString(v.section(name, slices.Contains(explained, name)))
 	}
-	if len(v.wanted) < 20 {
-		t.Errorf("only %d types", len(v.wanted))
+	if len(v.sections) < 20 {
+		t.Errorf("only %d types", len(v.sections))
 	}
 	want := head + begin + out.String() + end + tail
 	if *update {
@@ -130,9 +131,9 @@ func TestAPITypes(t *testing.T) {
 
 // vocabulary is what the API speaks: the types of internal/control, of job, and of errors.
 type vocabulary struct {
-	types  map[string]*ast.TypeSpec
-	words  []word
-	wanted []string
+	types    map[string]*ast.TypeSpec
+	words    []word
+	sections []string // the types that have one; others are spelt out where they occur
 }
 
 // word is a constant that is a string.
@@ -168,66 +169,111 @@ func vocabularyOf(t *testing.T) *vocabulary {
 	return v
 }
 
-// want has a type described, and returns a link to that.
-func (v *vocabulary) want(name string) string {
-	if !slices.Contains(v.wanted, name) {
-		v.wanted = append(v.wanted, name)
-	}
-	return fmt.Sprintf("[%s](#%s)", name, strings.ToLower(name))
-}
-
-// describe writes the section of a type.
-func (v *vocabulary) describe(name string) string {
-	spec := v.types[name]
-	fields, ok := spec.Type.(*ast.StructType)
-	if !ok {
-		return v.describeWords(name)
-	}
-	names := map[string]string{} // in JSON
-	for _, f := range fields.Fields.List {
-		for _, n := range f.Names {
-			if tag, _ := tagOf(f); tag != "" {
-				names[n.Name] = tag
-			}
+// linked returns the types to which a text links, in its order.
+func (v *vocabulary) linked(text string) (names []string) {
+	for _, link := range regexp.MustCompile(`\[(\w+)\]\(#\w+\)`).FindAllStringSubmatch(text, -1) {
+		if v.types[link[1]] != nil && !slices.Contains(names, link[1]) {
+			names = append(names, link[1])
 		}
 	}
+	return names
+}
+
+// entry is a line of a section: a field, or a code of errors.
+type entry struct{ name, kind, comment string }
+
+// section writes the section of a type, with the comments of the source if it is explained.
+func (v *vocabulary) section(name string, explained bool) string {
+	doc, entries := v.plain(v.types[name].Doc, v.tags(name), name), v.fields(name, "")
+	if name == "Code" {
+		var repeatable []string
+		for _, w := range v.valuesOf(name) {
+			code := apierror.Code(w.value)
+			entries = append(entries, entry{w.value, strconv.Itoa(code.Status()), w.comment})
+			if code.Repeatable() {
+				repeatable = append(repeatable, "`"+w.value+"`")
+			}
+		}
+		doc += " The number is the HTTP status. A request may be sent again after " + strings.Join(repeatable, " or ") + "."
+	}
 	var out strings.Builder
-	fmt.Fprintf(&out, "### %s\n\n%s\n\n| field | type | |\n|---|---|---|\n", name, v.plain(spec.Doc, names, name))
-	for _, f := range fields.Fields.List {
+	fmt.Fprintf(&out, "### %s\n\n", name)
+	if explained {
+		fmt.Fprintf(&out, "%s\n\n", doc)
+	}
+	var names, kinds int // widths
+	for _, e := range entries {
+		names = max(names, len(e.name))
+		if e.comment != "" {
+			kinds = max(kinds, len(e.kind))
+		}
+	}
+	for _, e := range entries {
+		if !explained {
+			e.comment = ""
+		}
+		out.WriteString(wrapped(fmt.Sprintf("    %-*s  %-*s ", names, e.name, kinds, e.kind), e.comment))
+	}
+	return out.String() + "\n"
+}
+
+// wrapped writes a text in a column to the right of a lead.
+func wrapped(lead, text string) string {
+	const width = 104
+	out, line := "", lead
+	for word := range strings.FieldsSeq(text) {
+		if len(line)+len(word) >= width && len(line) > len(lead) {
+			out, line = out+line+"\n", strings.Repeat(" ", len(lead))
+		}
+		line += " " + word
+	}
+	return out + strings.TrimRight(line, " ") + "\n"
+}
+
+// members returns the fields of a type, none if it is no struct.
+func (v *vocabulary) members(name string) []*ast.Field {
+	if spec := v.types[name]; spec != nil {
+		if s, ok := spec.Type.(*ast.StructType); ok {
+			return s.Fields.List
+		}
+	}
+	return nil
+}
+
+// tags returns what the fields of a type are called in JSON.
+func (v *vocabulary) tags(name string) map[string]string {
+	tags := map[string]string{}
+	for _, f := range v.members(name) {
+		for _, n := range f.Names {
+			tags[n.Name], _ = tagOf(f)
+		}
+	}
+	return tags
+}
+
+// fields lists the fields of a type, and below each those of the object in it.
+func (v *vocabulary) fields(name, indent string) (entries []entry) {
+	tags := v.tags(name)
+	for _, f := range v.members(name) {
 		tag, optional := tagOf(f)
 		switch {
 		case tag == "" && len(f.Names) == 0:
-			fmt.Fprintf(&out, "| | | all of %s |\n", v.kind(f.Type))
+			tag = "..."
 		case tag == "":
-		default:
-			kind := v.kind(f.Type)
-			if optional {
-				kind += "?"
-			}
-			fmt.Fprintf(&out, "| `%s` | %s | %s |\n", tag, kind, strings.TrimSpace(v.plain(f.Doc, names, "")+" "+v.plain(f.Comment, names, "")))
+			continue
+		case optional:
+			tag += "?"
 		}
-	}
-	return out.String() + "\n"
-}
-
-// describeWords writes the section of a type that has some values only.
-func (v *vocabulary) describeWords(name string) string {
-	var out strings.Builder
-	columns := "| value | |\n|---|---|\n"
-	if name == "Code" {
-		columns = "| value | | HTTP status | may be sent again |\n|---|---|---|---|\n"
-	}
-	fmt.Fprintf(&out, "### %s\n\n%s\n\n%s", name, v.plain(v.types[name].Doc, nil, name), columns)
-	for _, w := range v.words {
-		if w.is == name {
-			fmt.Fprintf(&out, "| `%s` | %s", w.value, w.comment)
-			if c := apierror.Code(w.value); name == "Code" {
-				fmt.Fprintf(&out, " | %d | %s", c.Status(), map[bool]string{true: "yes", false: "no"}[c.Repeatable()])
-			}
-			out.WriteString(" |\n")
+		kind, inner := v.kind(f.Type)
+		comment := strings.TrimSpace(v.plain(f.Doc, tags, "") + " " + v.plain(f.Comment, tags, ""))
+		if comment == "" && inner != "" {
+			comment = strings.TrimPrefix(v.plain(v.types[inner].Doc, v.tags(inner), inner), inner+" ")
+			comment = strings.TrimPrefix(comment, "is ")
 		}
+		entries = append(entries, entry{indent + tag, kind, comment})
+		entries = append(entries, v.fields(inner, indent+"  ")...)
 	}
-	return out.String() + "\n"
+	return entries
 }
 
 // tagOf returns what a field is called in JSON, "" if it is not there, and whether it may be
@@ -245,7 +291,7 @@ func tagOf(f *ast.Field) (name string, optional bool) {
 // names in JSON, and "Class*" stands for the values of the constants that begin so.
 func (v *vocabulary) plain(c *ast.CommentGroup, names map[string]string, self string) string {
 	text := strings.Join(strings.Fields(c.Text()), " ")
-	text = strings.NewReplacer("|", "\\|", " nil", " null").Replace(" " + text)[1:]
+	text = strings.ReplaceAll(" "+text, " nil", " null")[1:]
 	text, own := strings.CutPrefix(text, self+" ")
 	if own && self != "" {
 		self += " "
@@ -265,71 +311,63 @@ func (v *vocabulary) plain(c *ast.CommentGroup, names map[string]string, self st
 			return "`" + names[said] + "`"
 		case len(all) > 0:
 			return strings.Join(all, ", ")
-		case v.hasWords(said):
-			return v.want(said)
 		}
 		return said
 	})
 }
 
-// kind writes a type as JSON has it.
-func (v *vocabulary) kind(e ast.Expr) string {
+// kind writes a type as JSON has it. inner names the struct in it whose fields have to follow.
+func (v *vocabulary) kind(e ast.Expr) (kind, inner string) {
 	switch e := e.(type) {
 	case *ast.StarExpr:
 		return v.kind(e.X)
 	case *ast.ArrayType:
 		if expression(e.Elt) == "byte" {
-			return "bytes in base64"
+			return "base64", ""
 		}
-		return "list of " + v.kind(e.Elt)
+		kind, inner = v.kind(e.Elt)
+		return "[" + kind + "]", inner
 	case *ast.MapType:
-		return "object of " + v.kind(e.Value)
+		kind, inner = v.kind(e.Value)
+		return "{" + kind + "}", inner
 	case *ast.SelectorExpr:
 		switch expression(e) {
 		case "time.Time":
-			return "time"
+			return "time", ""
 		case "time.Duration":
-			return "number"
-		case "netip.Addr", "netip.AddrPort":
-			return "string"
+			return "number", ""
+		case "netip.Addr", "netip.AddrPort", "netip.Prefix":
+			return "string", ""
 		}
 		return v.named(e.Sel.Name)
 	case *ast.Ident:
 		return v.named(e.Name)
 	}
-	return "any"
+	return "any", ""
 }
 
-// hasWords reports whether a type has some values only.
-func (v *vocabulary) hasWords(name string) bool {
-	return slices.ContainsFunc(v.words, func(w word) bool { return w.is == name && name != "" })
+// valuesOf returns the constants of a type that has some values only.
+func (v *vocabulary) valuesOf(name string) []word {
+	return slices.DeleteFunc(slices.Clone(v.words), func(w word) bool { return w.is != name })
 }
 
-func (v *vocabulary) named(name string) string {
+func (v *vocabulary) named(name string) (kind, inner string) {
 	var values []string
-	told := false // what each of them means
-	for _, w := range v.words {
-		if w.is == name {
-			values, told = append(values, "`"+w.value+"`"), told || w.comment != ""
-		}
+	for _, w := range v.valuesOf(name) {
+		values = append(values, strconv.Quote(w.value))
 	}
 	switch spec := v.types[name]; {
-	case name == "string":
-		return "string"
+	case name == "string" || name == "any" || slices.Contains(v.sections, name):
+		return name, ""
 	case name == "bool":
-		return "boolean"
-	case name == "any":
-		return "any"
+		return "boolean", ""
 	case spec == nil:
-		return "number"
-	case told:
-		return v.want(name)
+		return "number", ""
 	case len(values) > 0:
-		return strings.Join(values, ", ")
+		return strings.Join(values, " "), ""
+	case v.members(name) != nil:
+		return "object", name
 	default:
-		if _, ok := spec.Type.(*ast.StructType); ok {
-			return v.want(name)
-		}
 		return v.kind(spec.Type)
 	}
 }
