@@ -9,7 +9,7 @@ struct settings {
   bool rdma, ofi, shm, statistics;
   uint32_t ip;  // in network byte order
   size_t buffer_limit;
-  uint64_t close_every;  // 0: never
+  uint64_t close_every;  // for tests: mean time between random closings of all wires; 0: never
   char pod[100];         // the abstract name of the supervisor's socket; empty without lampause
   char device[64];       // empty: any
   int port, gid;         // -1: any

@@ -8,7 +8,7 @@
 #include "wire/pod.h"
 
 enum {
-  VERBS_TRIES = 3,
+  VERBS_TRIES = 3,  // failures in a row, after which a pair of ranks falls back to its socket
   FIRST_PAUSE = 200,
   FIRST_PATIENCE = 10 * MILLISECOND,
   DOUBLINGS = 8,

@@ -45,14 +45,14 @@ func families(t *testing.T) map[string]*dto.MetricFamily {
 func TestPage(t *testing.T) {
 	const page, begin, end = "../../docs/metrics.md", "-update -->\n", "<!-- end -->"
 	var table strings.Builder
-	table.WriteString("| metric | labels | |\n|---|---|---|\n")
 	all := families(t)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		var labels []string
 		for _, l := range all[name].GetMetric()[0].GetLabel() {
-			labels = append(labels, "`"+l.GetName()+"`")
+			labels = append(labels, l.GetName())
 		}
-		fmt.Fprintf(&table, "| `%s` | %s | %s |\n", name, strings.Join(labels, ", "), all[name].GetHelp())
+		series := strings.TrimSuffix(name+"{"+strings.Join(labels, ",")+"}", "{}")
+		fmt.Fprintf(&table, "- `%s`: %s\n", series, all[name].GetHelp())
 	}
 	old, err := os.ReadFile(page)
 	if err != nil {
