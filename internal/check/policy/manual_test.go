@@ -82,7 +82,8 @@ func TestIndexListsEveryPage(t *testing.T) {
 	const index = "docs/README.md"
 	pages := markdownPages(t)
 	for name := range pages {
-		if path.Dir(name) == "docs" && name != index && !strings.Contains(pages[index], "("+path.Base(name)+")") {
+		part := path.Dir(name) == "docs" || path.Dir(name) == "docs/guide"
+		if part && name != index && !strings.Contains(pages[index], "("+strings.TrimPrefix(name, "docs/")+")") {
 			t.Errorf("%s does not list %s", index, name)
 		}
 	}
