@@ -45,7 +45,7 @@ func (b *builder) newDescriptions() *process.Descriptions {
 		Undone: func(path string) bool {
 			return b.placed(path) || image.ContainerOnly(path) || b.cfg.Undone != nil && b.cfg.Undone(path)
 		},
-		PID: b.pidOf, Note: b.note, Permit: b.cfg.Permit, Guard: guard,
+		PID: b.pidOf, Note: b.note, Permit: b.cfg.Permit, Guard: guard, Logs: b.cfg.Logs,
 	}
 }
 

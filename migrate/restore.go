@@ -46,6 +46,8 @@ type Config struct {
 	Workers int                  // goroutines that store pages, per process; default: its share of the cores
 	// Abstract translates the abstract names of unix sockets. It may be nil.
 	Abstract *netnames.Abstract
+	// Logs are as in process.Descriptions.
+	Logs []int
 	// Fatal has processes that are not released yet die with this one, instead of running on.
 	Fatal bool
 	// AwaitLocks is how long to wait for others to release file locks that the processes had.

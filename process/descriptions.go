@@ -55,6 +55,8 @@ type Descriptions struct {
 	MakeWay func(udp *message.UDP) error
 	// Datagrams gets the UDP sockets of a pod in the network of its host. It is nil elsewhere.
 	Datagrams *datagram.Relay
+	// Logs are the caller's own descriptors for output. A description that writes to the same file shares its offset.
+	Logs []int
 
 	aside  *aside.Store // of Guard
 	tables []*table     // since Install
@@ -72,7 +74,7 @@ func (x *Descriptions) restorer() *fdkind.Restorer {
 	return &fdkind.Restorer{
 		Held: &x.held, Sys: x.Sys, Want: x.Want, Root: x.Root, Files: x.Files, Bound: x.Bound, Store: x.storage(), File: x.file, Put: x.put, Undone: x.undone,
 		NowIs: x.NowIs, PID: x.PID, Note: x.Note, BindInside: x.BindInside, MakeWay: x.MakeWay, ResetLength: x.resetLength,
-		Datagrams: x.Datagrams, Abstract: x.Abstract,
+		Datagrams: x.Datagrams, Abstract: x.Abstract, Logs: x.Logs,
 	}
 }
 

@@ -3,7 +3,9 @@ package proctool
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -46,5 +48,24 @@ func TestOwnStandardOutput(t *testing.T) {
 				t.Errorf("output is %q", w.text())
 			}
 		})
+	}
+}
+
+// TestLogSharedWithTheCaller: a script whose output is a file restarts a program that writes to the same file. All
+// lines follow each other, as they do with one offset.
+func TestLogSharedWithTheCaller(t *testing.T) {
+	w := newWorld(t)
+	shell := exec.CommandContext(t.Context(), "timeout", "60", "bash", "-ec", `exec >log 2>&1; echo before
+		"$0" proc run --pid-file pid sh -c 'echo one; until [ -e gate ]; do sleep 0.05; done; echo two' &
+		until grep -q one log; do sleep 0.05; done
+		"$0" proc checkpoint --kill --pid "$(cat pid)" --out ckpt
+		wait; touch gate
+		"$0" proc restart ckpt
+		echo after`, w.program())
+	shell.Dir = w.dir
+	err := shell.Run()
+	log, _ := os.ReadFile(filepath.Join(w.dir, "log"))
+	if got := regexp.MustCompile(`(?m)^lam: .*\n`).ReplaceAllString(string(log), ""); err != nil || got != "before\none\ntwo\nafter\n" {
+		t.Errorf("%v, and the log has %q", err, log)
 	}
 }

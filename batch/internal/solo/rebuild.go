@@ -78,6 +78,7 @@ func Rebuild(ctx context.Context, sys *kernel.Sys, n *sandbox.Sandbox, img *imag
 // files their newest state, so they come after all of it is read.
 func rebuildWith(ctx context.Context, n *sandbox.Sandbox, img *image.Reader, way *procFiles, extra *Extras) (*Rebuilt, error) {
 	how := migrate.Config{Files: way.policy, Undone: way.Undone, Guard: way.Guard, OnConflict: way.choice, Exempt: way.Files.Exempt, Verified: true}
+	how.Logs = []int{extra.standard(1), extra.standard(2)}
 	b, err := newRebuilder(kernel.New(nil), n, img, how, extra)
 	if err != nil {
 		return nil, err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -21,7 +22,7 @@ var fileKind = Kind{
 	Capture: captureNamed, Object: fileObject, CheckRollback: checkFiles, Reusable: sameFile,
 	Named: func(d *image.Description) bool { return !d.File.Deleted },
 	Paths: ownPath,
-	Late:  ofProcess, Create: openFile, Reset: resetFile, Verify: verifyOffset,
+	Late:  ofProcess, Create: openOrShareFile, Reset: resetFile, Verify: verifyOffset,
 	Placeholder: func(d *image.Description) (*image.MappedFile, uint32) {
 		d.Flags &^= unix.O_DIRECT // tmpfs refuses it before Linux 6.6
 		if d.Object != 0 {
@@ -253,6 +254,42 @@ func sameFile(_ *Inventory, want *image.Description, o *Descriptor) bool {
 func ofProcess(d *image.Description) bool {
 	rest, ok := strings.CutPrefix(d.Path, "/proc/")
 	return ok && rest != "" && rest[0] >= '0' && rest[0] <= '9'
+}
+
+// openOrShareFile is openFile, unless one of Restorer.Logs has the file open in the same way. The first such
+// description of the image gets that one: with two offsets, the program and its caller would overwrite each other's
+// lines, or leave a hole.
+func openOrShareFile(x *Restorer, want *image.Description) (int, error) {
+	fd, err := openFile(x, want)
+	if err != nil || len(x.Logs) == 0 || want.Flags&(unix.O_ACCMODE|unix.O_APPEND) != unix.O_WRONLY {
+		return fd, err
+	}
+	how, known := describeOpening(fd)
+	for _, log := range x.Logs {
+		if theirs, _ := describeOpening(log); !known || theirs != how || slices.Contains(x.shared, how) {
+			continue
+		}
+		if err := unix.Dup3(log, fd, unix.O_CLOEXEC); err != nil {
+			return -1, errors.Join(err, unix.Close(fd))
+		}
+		x.shared = append(x.shared, how)
+	}
+	return fd, nil
+}
+
+// opening is a file, and the flags that say how a description writes to it.
+type opening struct {
+	dev, ino uint64
+	flags    int
+}
+
+func describeOpening(fd int) (_ opening, known bool) {
+	var st unix.Stat_t
+	flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
+	if err != nil || unix.Fstat(fd, &st) != nil {
+		return opening{}, false
+	}
+	return opening{st.Dev, st.Ino, flags & (unix.O_ACCMODE | unix.O_APPEND | unix.O_DIRECT | unix.O_SYNC)}, true
 }
 
 // openFile opens a file by its path. A program may be writing to a file that it created without

@@ -70,6 +70,8 @@ type Restorer struct {
 	BindInside func(fd int, name []byte) error
 	MakeWay    func(udp *message.UDP) error
 	Datagrams  *datagram.Relay
+	// Logs are descriptors of ours that the caller goes on writing to: see openOrShareFile.
+	Logs []int
 	// ResetLength gives a regular file that is open for writing its length back, as the policy requires.
 	ResetLength func(f *image.FileState, flags, fd int, st *unix.Statx_t) error
 }
@@ -86,7 +88,8 @@ type Held struct {
 	unix    *message.Unix    // between CreateAll and ResetAll
 	udp     *message.UDP     // likewise
 
-	smallPipes bool // they have been noted
+	smallPipes bool      // they have been noted
+	shared     []opening // of Restorer.Logs, which a description has got
 }
 
 // Close closes the descriptors.
