@@ -185,7 +185,10 @@ func summary(j *scheduler.Job) string {
 		if len(nodes) > 0 {
 			s += " after the loss of " + strings.Join(nodes, ", ")
 		}
-		parts = append(parts, s, fmt.Sprintf("paused %.0f ms, repeated %.0f ms of work", pause, lost))
+		parts = append(parts, s)
+		if slices.ContainsFunc(j.Bills, func(b scheduler.Bill) bool { return !b.IsRestart() }) { // those of an earlier cluster are gone
+			parts = append(parts, fmt.Sprintf("paused %.0f ms, repeated %.0f ms of work", pause, lost))
+		}
 	} else if j.Moves > 0 {
 		parts = append(parts, fmt.Sprintf("paused %.0f ms", pause))
 	}

@@ -98,14 +98,14 @@ func (t *Streams) moveToAlias(l *log, was ledger.LogMark) {
 	if alias == "" || alias == own || own != l.state.Given {
 		return
 	}
-	text := "the output continues in " + alias
+	text := "the output of the resumed job continues in " + alias
 	var err error
 	if old, missing := os.Stat(alias); missing == nil && !(t.Config.Exact && l.refilled && endSum(alias, was.Size) == was.Sum && onlyMessages(alias, was.Size, old.Size())) {
 		kept := alias + ".1"
 		for n := 2; unix.Access(kept, unix.F_OK) == nil; n++ {
 			kept = fmt.Sprint(alias, ".", n)
 		}
-		text, err = text+"; what that had is in "+filepath.Base(kept), os.Rename(alias, kept)
+		text, err = text+"; the file that the earlier job has left is kept as "+filepath.Base(kept), os.Rename(alias, kept)
 	}
 	if err == nil && l.refilled && os.Rename(own, alias) == nil {
 		l.path, l.state.Given = alias, alias
