@@ -7,6 +7,7 @@
 //	script    the submission of a batch script, and its surroundings
 //	step      the stand-in for srun inside a script
 //	catalog   lists, resumes and cleans up a user's jobs
+//	testjob   submits and steers the jobs of lam doctor --submit
 //	carry     takes a program through the runs of its job; its comment lists the packages below it
 //	solo      the engine on one node, without a daemon
 //	nodes     the engine on several nodes: a cluster in the allocation
@@ -18,6 +19,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/commands"
 	"github.com/lampause/lampause/batch/internal/step"
+	"github.com/lampause/lampause/batch/internal/testjob"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/job"
 )
@@ -41,6 +43,13 @@ func (Product) Commands(in *cmdline.Invocation) commands.Set { return commands.N
 // clusterMayHave is true names the cluster's job.
 func (Product) Jobs(in *cmdline.Invocation, clusterMayHave func(context.Context, job.ID) bool) commands.Jobs {
 	return commands.NewJobs(in, clusterMayHave)
+}
+
+// Queue returns the batch system of this site, for lam doctor --submit with these options of its submit command.
+//
+// Expected errors: those for users about the options, or about a site without a batch system.
+func (Product) Queue(ctx context.Context, in *cmdline.Invocation, options []string) (*testjob.Queue, error) {
+	return commands.NewQueue(ctx, in, options)
 }
 
 // Allocation returns the Slurm job around this process, for lam doctor. Outside a job it has no nodes.

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/lampause/lampause/internal/trips"
 )
 
 //go:embed nas/*.c nas/*.h mpi/*.c mpi/*.h mpi/*.sh story/melt.lammps
@@ -31,7 +33,7 @@ const flows = "lu bt sp"
 const Ballast = "ballast"
 
 // Trips is the name of the program that measures how long messages take between two
-// ranks (bench/mpi/trips.c).
+// ranks (package trips).
 const Trips = "trips"
 
 // Reconnect is the name of the program that measures how long the provider of mpirun --fabric takes to
@@ -80,6 +82,9 @@ func (l Library) Build(ctx context.Context, dir string, programs ...string) erro
 
 // unpack writes the embedded sources to dir, flat.
 func unpack(dir string) error {
+	if err := os.WriteFile(filepath.Join(dir, Trips+".c"), trips.Source, 0o600); err != nil {
+		return err
+	}
 	return fs.WalkDir(sources, ".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err

@@ -163,6 +163,7 @@ type Checkpointed struct {
 	Epoch   job.Epoch `json:"epoch"`
 	Bytes   int64     `json:"bytes"`
 	StallMS float64   `json:"stall_ms"`
+	TookMS  float64   `json:"took_ms,omitempty"` // in all; only of batch jobs
 
 	Dir    string `json:"dir,omitempty"`    // the shared directory that has it, too
 	Stored int64  `json:"stored,omitempty"` // bytes that were written there; the rest was there already

@@ -13,6 +13,9 @@ const (
 	// NodeLife is the mean time until a node dies, as long as nothing better is known.
 	NodeLife = 365 * 24 * time.Hour
 
+	// BatchInterval is the least time between the checkpoints of a batch job, unless its owner names another.
+	BatchInterval = 10 * time.Minute
+
 	// mostOwed bounds a debt, as a multiple of the dearest checkpoint in it. A burst of requested checkpoints
 	// must not leave the job without periodic ones for hours.
 	mostOwed = 3

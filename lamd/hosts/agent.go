@@ -75,6 +75,11 @@ func converse(ctx context.Context, args []string, in io.Reader, out io.Writer, v
 
 				return 0 // or the accounting of a batch system shows a step that failed
 			}
+			if next.Do == doFail && a.host != nil {
+				_ = a.host.Kill(ctx) // the caller sees whether the node is lost
+
+				return 0 // some batch systems end a job with a task that has failed
+			}
 			if !more && a.heir == nil {
 				return job.ExitInternal
 			}

@@ -3,6 +3,7 @@ package hosts
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"os/exec"
 	"os/signal"
 	"slices"
@@ -77,6 +78,17 @@ func (h *Held) End(nodes []control.Node) {
 	}
 	h.b.close()
 	<-h.Ended
+}
+
+// FailLast kills all processes of the cluster on its last host that is no spare, unless that is the first.
+//
+// Expected errors: one for users; that of a launcher that has ended.
+func (h *Held) FailLast() error {
+	last := len(h.b.hosts) - h.b.o.Spares - 1
+	if last < 1 {
+		return errors.New("only the first node has ranks")
+	}
+	return json.NewEncoder(h.b.hosts[last].s.in).Encode(request{Do: doFail})
 }
 
 // Heir takes over from the caller of Hold if the caller ends early, because its host died

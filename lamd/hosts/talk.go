@@ -31,6 +31,7 @@ const (
 	doHalt    = "halt"    // haltOrder -> local.Halted, of a node that an earlier agent left
 	doKeep    = "keep"    // nothing -> nothing; the agent ends
 	doHeir    = "heir"    // Heir -> nothing
+	doFail    = "fail"    // no answer: the agent kills the node that it holds, and ends
 	doEnd     = "end"     // the agent answers at once; then it ends, and the node that it holds
 )
 

@@ -192,6 +192,16 @@ func (h *Host) Undo() {
 	h.holder.wait(haltLimit)
 }
 
+// Kill ends the node without a word to the others, as a crash would, and then removes its files.
+//
+// Expected errors: those of Halt.
+func (h *Host) Kill(ctx context.Context) error {
+	_ = h.holder.cmd.Process.Kill() // before its input ends, which would halt it in order
+	h.holder.kill()
+	_, err := Halt(ctx, h.cluster.Dirs, true)
+	return err
+}
+
 // kept is what the holder is told once the cluster is up.
 type kept struct {
 	Keep bool `json:"keep"`

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -28,6 +29,7 @@ type driver struct {
 	exits    chan ended
 	removals <-chan struct{}
 	orders   <-chan ledger.Order
+	failing  sync.WaitGroup  // calls of failNode
 	status   unix.WaitStatus // of a program that has finished, after its findings
 	failure  error           // of the engine, or of --preflight
 }
@@ -56,6 +58,7 @@ func (c *carrier) drive(ctx context.Context, early os.Signal) (status unix.WaitS
 		d.saver.join(true)
 		c.room.stop()
 		forget()
+		d.failing.Wait()
 		err = errors.Join(err, c.program.Close(), c.images.Close())
 	}()
 	d.removals, d.orders = c.backup.Watch(waiting)
@@ -64,7 +67,7 @@ func (c *carrier) drive(ctx context.Context, early os.Signal) (status unix.WaitS
 	for e := machine.Event(d.signal(early)); end == nil && err == nil; {
 		if end, err = d.handle(ctx, e); end == nil && err == nil {
 			d.follower.set(ctx, d.state.Computing())
-			e = d.await(ctx)
+			e = d.await(waiting)
 		}
 	}
 	if err != nil {
@@ -112,6 +115,10 @@ func (d *driver) await(ctx context.Context) machine.Event {
 		}
 		return machine.Tick{}
 	case o := <-d.orders:
+		if o.Verb == ledger.VerbFailNode {
+			d.failing.Go(func() { failNode(ctx, d.program, o) })
+			return nil
+		}
 		return d.saver.orders.accept(o)
 	case <-d.program.Asks():
 		return machine.Requested{}

@@ -31,6 +31,7 @@ type openOrder struct {
 func (b *orderBook) accept(o ledger.Order) machine.Event {
 	event, known := map[ledger.Verb]machine.Event{
 		ledger.VerbCheckpoint: machine.Requested{}, ledger.VerbVacate: machine.VacateOrdered{}, ledger.VerbKill: machine.KillOrdered{},
+		ledger.VerbRequeue: machine.RequeueOrdered{},
 	}[o.Verb]
 	if !known {
 		o.Reply(control.Checkpointed{}, apierror.New(apierror.Refused, "it is run by an earlier release, which cannot do that"))
@@ -53,10 +54,11 @@ func (b *orderBook) settle(r saved) {
 	if r.err != nil {
 		failure = apierror.New(apierror.Refused, "the checkpoint has failed: %v", r.err)
 	} else {
-		b.latest = control.Checkpointed{Epoch: r.Epoch, Bytes: r.size(), StallMS: cost.MS(r.Stall)}
+		b.latest = control.Checkpointed{Epoch: r.Epoch, Bytes: r.size(), StallMS: cost.MS(r.Stall), Stored: r.New, TookMS: cost.MS(r.Took)}
 	}
 	b.open = slices.DeleteFunc(b.open, func(o openOrder) bool {
-		done := o.Verb == ledger.VerbCheckpoint && o.served || o.Verb == ledger.VerbVacate && r.last && r.err != nil
+		done := o.Verb == ledger.VerbCheckpoint && o.served || o.Verb == ledger.VerbVacate && r.last && r.err != nil ||
+			o.Verb == ledger.VerbRequeue && r.last
 		if done {
 			o.Reply(b.latest, failure)
 		}
@@ -66,6 +68,25 @@ func (b *orderBook) settle(r saved) {
 
 func (b *orderBook) has(v ledger.Verb) bool {
 	return slices.ContainsFunc(b.open, func(o openOrder) bool { return o.Verb == v })
+}
+
+// NodeFailer is a Program on several nodes.
+type NodeFailer interface {
+	// FailNode kills the program's processes and the daemon on one node, and returns when the program has recovered.
+	//
+	// Expected errors: one for users; ctx's.
+	FailNode(ctx context.Context) error
+}
+
+// failNode carries out ledger.VerbFailNode.
+func failNode(ctx context.Context, p Program, o ledger.Order) {
+	var failure *apierror.Error
+	if nodes, several := p.(NodeFailer); !several {
+		failure = apierror.New(apierror.Refused, "it runs on one node")
+	} else if err := nodes.FailNode(ctx); err != nil {
+		failure = apierror.New(apierror.Refused, "%v", err)
+	}
+	o.Reply(control.Checkpointed{}, failure)
 }
 
 // killedError ends a job whose owner has killed its program.

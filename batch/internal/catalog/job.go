@@ -116,6 +116,14 @@ func (j *Job) names() []string { return append([]string{j.Job}, j.ResumedAs...) 
 // Current returns the batch system's id of the newest job.
 func (j *Job) Current() string { return shortID(j.names()[len(j.ResumedAs)]) }
 
+// InQueue returns the job that the batch system still has, running or waiting: this one, or one that resumes it.
+func (j *Job) InQueue() (_ system.Identity, found bool) {
+	if j.alive == nil {
+		return system.Identity{}, false
+	}
+	return j.alive.Job, true
+}
+
 func (j *Job) addHeir(name string) {
 	if name != "" && name != system.PlainName(j.Job) && !slices.Contains(j.names(), name) {
 		j.ResumedAs = append(j.ResumedAs, name)

@@ -63,7 +63,7 @@ func (s *Survey) Order(ctx context.Context, word string, jobs []*Job, v ledger.V
 	ctx, cancel := wait.WithTimeout(ctx, leaveLimit)
 	defer cancel()
 	for _, r := range results {
-		if r.Err == nil && v != ledger.VerbCheckpoint && r.Job.inSlurmQueue() {
+		if r.Err == nil && (v == ledger.VerbVacate || v == ledger.VerbKill) && r.Job.inSlurmQueue() {
 			awaitEnd(ctx, q, r.Job.alive.Job)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/system/known"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/cmdline/fileflags"
+	"github.com/lampause/lampause/internal/cost"
 	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -54,7 +55,7 @@ func (o *options) common(f *pflag.FlagSet) {
 	o.given = f.Changed
 	f.StringVar(&o.dir, "lam-dir", "", "`DIR` for checkpoints, on storage that outlives the node (default .lam where the job was submitted)")
 	f.StringVar(&o.name, "lam-name", "", "`NAME` that identifies this call in the next run, for identical commands that run side by side")
-	f.Var(usertext.DurationFlag(&o.interval, 10*time.Minute), "lam-interval", "time between checkpoints. The default grows to keep the job within 2 % of its run time without them; a given time only if writing one takes over a twentieth of it")
+	f.Var(usertext.DurationFlag(&o.interval, cost.BatchInterval), "lam-interval", "time between checkpoints. The default grows to keep the job within 2 % of its run time without them; a given time only if writing one takes over a twentieth of it")
 	f.Var(usertext.DurationFlag(&o.margin, 0), "lam-margin", "the last checkpoint begins that long before the time limit (default: as measured)")
 	f.BoolVar(&o.quiet, "lam-quiet", false, "print only what went wrong")
 	f.BoolVar(&o.preflight, "preflight", false, "take an early checkpoint and rebuild it on trial; end with 64 if either fails")

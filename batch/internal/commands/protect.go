@@ -32,7 +32,7 @@ run again in every run of the job. In any language, the #! line can do the same:
 
   #!/usr/bin/env -S lam protect --lam-interval=30m python3
 
-The default interpreter is bash. See docs/slurm.md.`
+The default interpreter is bash. See docs/guide/slurm.md.`
 
 func newProtect(in *cmdline.Invocation) *cobra.Command {
 	r := &runner{Invocation: in}

@@ -18,7 +18,7 @@ of nodes. Write lam %[1]s in place of %[1]s, and leave the script as it is:
   lam %[1]s %[3]s
 
 The script is checkpointed with everything it runs, periodically and before the time
-limit, and continues where it was in the job's next run. See docs/schedulers.md.
+limit, and continues where it was in the job's next run. See docs/guide/schedulers.md.
 "lam jobs" lists it. It may also come from the standard input, or be a command, as
 far as %[1]s allows that.
 

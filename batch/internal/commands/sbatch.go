@@ -34,7 +34,7 @@ of nodes. Write lam sbatch in place of sbatch, and leave the script as it is:
   lam sbatch --time=24:00:00 job.sh input.dat
 
 The script is checkpointed with everything it runs, periodically and before the time
-limit. The job is then requeued, and the script continues where it was. See docs/slurm.md.
+limit. The job is then requeued, and the script continues where it was. See docs/guide/slurm.md.
 It is submitted with --requeue, which overrides --no-requeue. "lam jobs" lists it.
 
 All options but those below go to sbatch, and the output and exit status are sbatch's.

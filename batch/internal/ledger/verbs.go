@@ -25,6 +25,11 @@ const (
 	VerbCheckpoint Verb = "checkpoint"
 	VerbVacate     Verb = "vacate"
 	VerbKill       Verb = "kill"
+
+	// For lam doctor: VerbRequeue ends the run as its time limit would, and VerbFailNode kills the job's processes on
+	// one node other than the script's.
+	VerbRequeue  Verb = "requeue"
+	VerbFailNode Verb = "fail-node"
 )
 
 // An order is the empty file order.VERB.KEY in the directory of a step, and its reply is order.reply.KEY. Whoever
@@ -79,7 +84,7 @@ func (o Order) Await(ctx context.Context) (control.Checkpointed, error) {
 		case err != nil:
 		case r != nil && r.Failure != nil:
 			err = r.Failure
-		case r != nil && (!runs || o.Verb == VerbCheckpoint):
+		case r != nil && (!runs || o.Verb != VerbVacate && o.Verb != VerbKill):
 			return r.Checkpoint, nil
 		case !runs && o.Verb == VerbKill && missing(filepath.Join(o.dir, RecordName)):
 			return control.Checkpointed{}, nil

@@ -20,6 +20,8 @@ type (
 	Requested struct{}
 	// VacateOrdered says that the owner wants a last checkpoint, and no further run. If it fails, the program runs on.
 	VacateOrdered struct{}
+	// RequeueOrdered says that the owner wants a last checkpoint and another run, as at the time limit.
+	RequeueOrdered struct{}
 	// KillOrdered says that the owner wants the program ended at once, and nothing kept.
 	KillOrdered struct{}
 	// JournalLost says that the files can no longer be rolled back completely to the newest checkpoint.
@@ -102,17 +104,18 @@ const (
 	SuccessorSubmitted
 )
 
-func (Started) event()       {}
-func (Tick) event()          {}
-func (Requested) event()     {}
-func (VacateOrdered) event() {}
-func (KillOrdered) event()   {}
-func (JournalLost) event()   {}
-func (StepBegan) event()     {}
-func (Signal) event()        {}
-func (Checkpointed) event()  {}
-func (Exited) event()        {}
-func (Answer) event()        {}
-func (Measured) event()      {}
-func (Stopped) event()       {}
-func (Requeued) event()      {}
+func (Started) event()        {}
+func (Tick) event()           {}
+func (Requested) event()      {}
+func (VacateOrdered) event()  {}
+func (RequeueOrdered) event() {}
+func (KillOrdered) event()    {}
+func (JournalLost) event()    {}
+func (StepBegan) event()      {}
+func (Signal) event()         {}
+func (Checkpointed) event()   {}
+func (Exited) event()         {}
+func (Answer) event()         {}
+func (Measured) event()       {}
+func (Stopped) event()        {}
+func (Requeued) event()       {}

@@ -91,6 +91,8 @@ func Step(s State, now time.Duration, e Event) (State, []Action) {
 		s.checkpoints.requested = true
 	case VacateOrdered:
 		s.checkpoints.vacating = true
+	case RequeueOrdered:
+		s.checkpoints.urgent = true
 	case KillOrdered:
 		s.kill()
 	case JournalLost:

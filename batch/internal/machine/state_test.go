@@ -39,6 +39,21 @@ func TestVacate(t *testing.T) {
 	}
 }
 
+func TestRequeueOrdered(t *testing.T) {
+	s, _ := Step(started(Policy{}, time.Hour), time.Second, RequeueOrdered{})
+	s, actions := Step(s, time.Second, Tick{})
+	if !slices.Equal(actions, []Action{Checkpoint{Last: true}}) {
+		t.Fatalf("%#v", actions)
+	}
+	s, _ = Step(s, 2*time.Second, Checkpointed{})
+	if s, actions = Step(s, 2*time.Second, Stopped{Progress: true}); !slices.Contains(actions, Action(Requeue{})) {
+		t.Fatalf("%#v", actions)
+	}
+	if _, actions = Step(s, 2*time.Second, Requeued{Result: Granted}); !slices.Equal(actions, []Action{End{Outcome: Continues}}) {
+		t.Errorf("%#v", actions)
+	}
+}
+
 func TestKillDuringCheckpoint(t *testing.T) {
 	s, _ := Step(started(Policy{}, time.Hour), time.Second, Requested{})
 	s, _ = Step(s, time.Second, Tick{})

@@ -97,20 +97,27 @@ var acceptedLine = regexp.MustCompile(`(?m)^(?:Submitted batch job )?(\d+)(?:(?:
 
 // findJob calls Accepted for the first job that the output of the submit command names.
 func (s *Submission) findJob(ctx context.Context, lines string) {
-	var a Accepted
-	switch m := acceptedLine.FindStringSubmatch(lines); {
-	case s.accepted:
-	case s.Scheduler != nil:
-		a.Name, a.Identity = s.Scheduler.Accepted(ctx, s.Client, lines, s.task)
-		a.Number = a.Identity.Number
-	case m != nil:
-		a.Number = strings.TrimSuffix(m[1]+"_"+s.task, "_")
-		a.Name, a.Identity, a.Err = s.Client.Accepted(ctx, a.Number, m[2])
+	if s.accepted {
+		return
 	}
-	if a.Number != "" {
+	if a := FindAccepted(ctx, s.Scheduler, s.Client, lines, s.task); a.Number != "" {
 		s.accepted = true
 		s.Accepted(a)
 	}
+}
+
+// FindAccepted returns the job that the output of a submit command names; its Number is empty if there is none. A nil
+// scheduler is Slurm. task is as in system.Submission.
+func FindAccepted(ctx context.Context, scheduler system.Scheduler, c *system.Client, output, task string) (a Accepted) {
+	switch m := acceptedLine.FindStringSubmatch(output); {
+	case scheduler != nil:
+		a.Name, a.Identity = scheduler.Accepted(ctx, c, output, task)
+		a.Number = a.Identity.Number
+	case m != nil:
+		a.Number = strings.TrimSuffix(m[1]+"_"+task, "_")
+		a.Name, a.Identity, a.Err = c.Accepted(ctx, a.Number, m[2])
+	}
+	return a
 }
 
 // receipt passes the output of the submit command on, and has its lines read. With sbatch --wait, the command runs as

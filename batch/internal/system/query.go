@@ -17,6 +17,7 @@ type Status struct {
 	MayReturn bool
 	Running   bool
 	State     string // Slurm's word for it
+	Error     string // why Grid Engine keeps the job in its queue, and does not start it
 }
 
 // Querier asks batch systems about any job of the user.
@@ -90,6 +91,21 @@ func (c *Client) Query(ctx context.Context, id Identity) (s Status, err error) {
 		c.silent[server] = err
 	}
 	return s, err
+}
+
+// Cancel ends a job, in the queue or running, unless it has ended.
+//
+// Expected errors: those of Query and of the batch system's command.
+func (c *Client) Cancel(ctx context.Context, id Identity) error {
+	scheduler := c.scheduler(id.Kind)
+	if scheduler == nil {
+		return c.CancelSlurm(ctx, id)
+	}
+	if status, err := c.Query(ctx, id); err != nil || status.Ended {
+		return err
+	}
+	_, err := c.Run(ctx, nil, LocateIn(scheduler.Traits().Cancel, scheduler.SearchPath(c)), id.Number)
+	return err
 }
 
 // OtherServerError says that the commands here do not reach the server of a job.

@@ -47,6 +47,7 @@ type Scheduler interface {
 type Traits struct {
 	Kind   Kind
 	Submit string // the command
+	Cancel string // the command that ends a job
 	Lists  string // its options that add to a list
 	Sign   string // a command that tells it from others with the same Submit
 

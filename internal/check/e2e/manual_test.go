@@ -16,7 +16,7 @@ import (
 func TestManualExamples(t *testing.T) {
 	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
-		for _, name := range []string{"README.md", "docs/guide/start.md", "docs/guide/choose.md", "docs/guide/program.md", "docs/guide/files.md"} {
+		for _, name := range []string{"README.md", "docs/guide/start.md", "docs/guide/choose.md", "docs/guide/program.md", "docs/guide/files.md", "docs/files.md"} {
 			t.Run(filepath.Base(name), func(t *testing.T) {
 				t.Parallel() // the examples mostly sleep
 				page := manualtest.Read(t, "../../../"+name)

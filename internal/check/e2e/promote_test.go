@@ -269,7 +269,7 @@ func TestPromotionSpeed(t *testing.T) {
 	}
 	usersHosts(t, func(t *testing.T, m *machines) {
 		trips, ssh := m.bins+"/trips", m.bins+"/ssh-hosts"
-		if err := progtest.BuildMPI(t.Context(), ".", trips, "-O2", "../../../bench/mpi/trips.c"); err != nil {
+		if err := progtest.BuildMPI(t.Context(), ".", trips, "-O2", "../../../internal/trips/program/trips.c"); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.WriteFile(ssh, []byte("#!/bin/sh\nexec "+m.launcher+` "$@"`+"\n"), 0o755); err != nil {
@@ -300,7 +300,7 @@ func TestPromotionSpeed(t *testing.T) {
 	})
 }
 
-// trips runs a command that starts bench/mpi/trips.c, and adds its times to those by size.
+// trips runs a command that starts internal/trips/program/trips.c, and adds its times to those by size.
 func (m *machines) trips(us map[int][]float64, line []string) map[int][]float64 {
 	m.t.Helper()
 	// MPICH 4.0 may hang in MPI_Finalize under its own launcher, when all is said.

@@ -33,6 +33,8 @@ var concerns = map[string][]string{
 	"packaging/rebuild internal/state/helper/": {"internal/check/e2e TestOldProgramIsBuiltAgain"},
 	"README.md docs/ examples/":                {"internal/check/e2e TestManualExamples"},
 	"docs/guide/cluster.md":                    {"internal/check/e2e TestManualExamplesOnHosts"},
+	"docs/guide/":                              {"internal/check/schedulers TestBatchGuide"},
+	"internal/doctor/ internal/trips/":         {"internal/check/schedulers TestDoctor*"},
 	"docs/workflows.md":                        {"internal/check/workflows *"},
 	"internal/unmapped/":                       {"journal/witness *", "internal/check/e2e TestEveryday*"},
 	"include/":                                 {"process/wishes *", "internal/check/e2e TestRanksThatTakePart"},

@@ -231,6 +231,7 @@ func (c *cluster) tellAll(t *testing.T) {
 	if c.after != "" {
 		stories["dependent"] = func(s *story) { dependent(job{s, c}) }
 	}
+	stories["doctor"] = func(s *story) { proveSite(job{s, c}) }
 	for name, tell := range c.more {
 		stories[name] = func(s *story) { tell(job{s, c}) }
 	}

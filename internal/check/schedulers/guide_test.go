@@ -3,6 +3,7 @@ package schedulers
 import (
 	"context"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -30,7 +31,7 @@ func TestBatchGuide(t *testing.T) {
 	tier.Site(t)
 	t.Parallel()
 	var all sync.WaitGroup // not t.Parallel, which runs only as many at once as there are processors
-	for name, test := range map[string]func(*testing.T){"slurm": slurmGuide, "jobs": jobsGuide, "schedulers": schedulersGuide} {
+	for name, test := range map[string]func(*testing.T){"slurm": slurmGuide, "jobs": jobsGuide, "schedulers": schedulersGuide, "site": siteGuide} {
 		all.Go(func() { t.Run(name, test) })
 	}
 	all.Wait()
@@ -60,6 +61,13 @@ func jobsGuide(t *testing.T) {
 		manualtest.Pause{Before: "lam kill", Until: "lam jobs | grep '^4715 .* RUNNING '"},
 		afterEnd("lam clean"),
 	))
+}
+
+func siteGuide(t *testing.T) {
+	page := manualtest.Read(t, guide+"site.md")
+	measured := regexp.MustCompile(`[\d.]+( (s|min)\b| us| MB/s| times|[MG]B)`)
+	page.Output = regexp.MustCompile(`(?m)^(latency|bandwidth) +OK +`).ReplaceAllString(measured.ReplaceAllString(page.Output, "..."), "$1 ")
+	followOnSlurm(t, guideSite(t, 3), page)
 }
 
 func schedulersGuide(t *testing.T) {

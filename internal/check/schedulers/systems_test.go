@@ -27,6 +27,7 @@ type dialect struct {
 	number    string // a filter from the output of submit to the job's id
 	alive     string // succeeds while job %s is in the queue
 	cancel    string
+	list      string // the names of the jobs in the queue
 
 	prelude string // goes to the submit directory, sets $JOB and $TASK, and defines hosts, which prints one for each slot
 	start   string // runs a command, without a shell, on the host $1
@@ -38,7 +39,7 @@ func pbsDialect() dialect {
 		submit: "qsub", directive: "#PBS", export: "-V -v $(compgen -e | grep -E '^(GATES|HYDRA|OMPI|UCX)' | paste -sd,)",
 		options: "-o out -e err -l walltime=00:10:00",
 		nodes:   "-l select=%[1]d:ncpus=2:mpiprocs=2,place=scatter", array: "-J 1-2", after: "-W depend=afterany:%s",
-		number: "cat", alive: `qstat "%s"`, cancel: "qdel",
+		number: "cat", alive: `qstat "%s"`, cancel: "qdel", list: "qselect | xargs -r qstat -f",
 		prelude: `cd "$PBS_O_WORKDIR"; JOB=$PBS_JOBID TASK=$PBS_ARRAY_INDEX; hosts() { cat "$PBS_NODEFILE"; }`,
 		start:   `exec pbs_tmrsh "$@"`, slots: "pbsdsh --",
 	}
@@ -48,7 +49,7 @@ func gridDialect() dialect {
 	return dialect{
 		submit: "qsub", directive: "#$", export: "-V", options: "-cwd -o out -e err -l h_rt=600",
 		nodes: "-pe mpi %[2]d", array: "-t 1-2", after: "-hold_jid %s",
-		number: "grep -Eo '[0-9]+' | head -n 1", alive: "qstat -j %s", cancel: "qdel",
+		number: "grep -Eo '[0-9]+' | head -n 1", alive: "qstat -j %s", cancel: "qdel", list: "qstat",
 		prelude: `JOB=$JOB_ID TASK=$SGE_TASK_ID; hosts() { awk '{ for (i = 0; i < $2; i++) print $1 }' "$PE_HOSTFILE"; }`,
 		start:   `host=$1; shift; exec qrsh -inherit -nostdin -V "$host" "$@"`,
 	}
@@ -58,7 +59,7 @@ func lsfDialect() dialect {
 	return dialect{
 		submit: "bsub", input: "<", directive: "#BSUB", options: "-o out -e err -W 10",
 		nodes: "-n %[2]d -R 'span[ptile=2]'", array: "-J 'tasks[1-2]'",
-		number: "grep -Eo '[0-9]+' | head -n 1", alive: "bjobs %s | grep -E ' (PEND|RUN|.SUSP) '", cancel: "bkill",
+		number: "grep -Eo '[0-9]+' | head -n 1", alive: "bjobs %s | grep -E ' (PEND|RUN|.SUSP) '", cancel: "bkill", list: "bjobs -w 2>&1",
 		prelude: `JOB=$LSB_JOBID TASK=$LSB_JOBINDEX; hosts() { printf '%s\n' $LSB_HOSTS; }`,
 		start:   `host=$1; shift; exec lsrun -m "$host" -- "$@"`,
 	}

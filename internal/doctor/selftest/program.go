@@ -36,7 +36,7 @@ func (c Config) build(ctx context.Context, w *workspace) (program, doctor.Result
 	script := []string{"/bin/sh", filepath.Join(w.dir, "programs", "steps.sh")}
 	return program{title: "a shell script (no MPI)", rank: script, oneNode: script}, doctor.Result{
 		Check: check, Status: doctor.Warn, Detail: "no MPI is tested: " + err.Error(), Output: t.transcript(),
-		Cure: "load the modules of your MPI and its compiler, or set MPICC to its C compiler",
+		Cure: cureCompiler,
 	}
 }
 

@@ -1,18 +1,14 @@
 // Package selftest takes a small program through checkpoint, rollback and restart with the commands that
 // users give, and turns what happens into the verdicts of lam doctor. It has its own directories and its own
-// local cluster, and hides the caller's batch job from all that it starts.
+// local cluster, and hides the caller's batch job from all that it starts. ServeSubmit does the same in the
+// jobs of a batch system.
 package selftest
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/lampause/lampause/internal/doctor"
@@ -34,48 +30,15 @@ type Config struct {
 	Launcher func(ctx context.Context, program string, n int) ([]string, error)
 }
 
-// Run starts argv, a command that calls Serve, and returns its verdicts; checks supply their cures. The
-// command has a session of its own, so that it cleans up even if the caller is killed.
-//
-// Expected errors: ctx's, after the cleanup.
-func Run(ctx context.Context, argv []string, checks []doctor.Result) ([]doctor.Result, error) {
-	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	var out, complaints bytes.Buffer
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = &out, &complaints, &syscall.SysProcAttr{Setsid: true}
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		return nil, fmt.Errorf("self-test: %w", err)
-	}
-	cmd.Cancel, cmd.WaitDelay = in.Close, 2*cleanupLimit
-	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("self-test: %w", err)
-	}
-	_ = json.NewEncoder(in).Encode(checks) // Wait tells why nobody reads
-	var verdicts []doctor.Result
-	if err = cmd.Wait(); err == nil {
-		err = json.Unmarshal(out.Bytes(), &verdicts)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("self-test: %w: %s", err, &complaints)
-	}
-	return verdicts, nil
-}
-
 // Serve is the other side of Run. It stops early when in is closed.
 //
 // Expected errors: those of in and out.
 func Serve(ctx context.Context, c Config, in io.Reader, out io.Writer) error {
-	var checks []doctor.Result
-	if err := json.NewDecoder(in).Decode(&checks); err != nil {
-		return fmt.Errorf("read the checks: %w", err)
-	}
-	ctx, cancel := context.WithTimeout(ctx, c.Limit)
-	defer cancel()
-	go func() { // ends with the process
-		_, _ = io.Copy(io.Discard, in)
-		cancel()
-	}()
-	return json.NewEncoder(out).Encode(c.test(ctx, checks))
+	return serve(ctx, in, out, func(ctx context.Context, checks []doctor.Result) []doctor.Result {
+		ctx, cancel := context.WithTimeout(ctx, c.Limit)
+		defer cancel()
+		return c.test(ctx, checks)
+	})
 }
 
 // test runs the three trials side by side, and then checks the MPI's results.

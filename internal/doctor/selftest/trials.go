@@ -58,9 +58,11 @@ func (t *trial) launch(ctx context.Context, program []string, args ...string) *c
 }
 
 // release lets the program go on after the given steps.
-func (t *trial) release(steps ...int) (err error) {
+func (t *trial) release(steps ...int) error { return openGates(t.home, steps...) }
+
+func openGates(dir string, steps ...int) (err error) {
 	for _, n := range steps {
-		err = cmp.Or(err, os.WriteFile(filepath.Join(t.home, strconv.Itoa(n)), nil, 0o600))
+		err = cmp.Or(err, os.WriteFile(filepath.Join(dir, strconv.Itoa(n)), nil, 0o600))
 	}
 	return err
 }

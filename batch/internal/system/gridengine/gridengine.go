@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/xml"
 	"fmt"
+	"html"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -22,7 +23,7 @@ type Scheduler struct{}
 // Traits implements system.Scheduler. qrsh is a link to qsh.
 func (Scheduler) Traits() system.Traits {
 	return system.Traits{
-		Kind: system.KindGridEngine, Submit: "qsub", Lists: "-l -v -ac", Sign: "qconf",
+		Kind: system.KindGridEngine, Submit: "qsub", Cancel: "qdel", Lists: "-l -v -ac", Sign: "qconf",
 		NumberVariable: "JOB_ID", Starters: []string{"qrsh"},
 		Clients: strings.Fields("qsub qstat qselect qdel qalter qhold qrls qresub qmod qconf qhost qquota qacct qsh"),
 	}
@@ -74,11 +75,21 @@ func (Scheduler) Query(ctx context.Context, c *system.Client, id system.Identity
 	case err != nil:
 		return system.Status{}, err
 	case strings.Contains(text, "<detailed_job_info"):
-		return system.Status{}, nil
+		return system.Status{Error: findError(text)}, nil
 	case strings.Contains(text, "<unknown_jobs"):
 		return system.Status{Ended: true, Unknown: true}, nil
 	}
 	return system.Status{}, fmt.Errorf("the output of qstat -xml -j %s is not understood", id.Number)
+}
+
+var errorReason = regexp.MustCompile(`<QIM_message>([^<]+)`)
+
+// findError returns why qstat -xml -j shows a job in the error state, or "".
+func findError(text string) string {
+	if m := errorReason.FindStringSubmatch(text); m != nil {
+		return html.UnescapeString(m[1])
+	}
+	return ""
 }
 
 var jobVariable = regexp.MustCompile(`>` + system.JobVariable + `</VA_variable>\s*<VA_value>([^<]+)`)

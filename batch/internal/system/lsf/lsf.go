@@ -18,7 +18,7 @@ type Scheduler struct{}
 // Traits implements system.Scheduler.
 func (Scheduler) Traits() system.Traits {
 	return system.Traits{
-		Kind: system.KindLSF, Submit: "bsub", Lists: "-f", Sign: "bjobs",
+		Kind: system.KindLSF, Submit: "bsub", Cancel: "bkill", Lists: "-f", Sign: "bjobs",
 		NumberVariable: "LSB_JOBID", Starters: []string{"blaunch", "lsrun"},
 		Clients: strings.Fields("bsub bjobs bkill bmod bstop bresume brequeue bswitch btop bbot bpeek bhist bhosts bqueues busers bwait lsid lshosts lsload"),
 	}

@@ -25,7 +25,7 @@ type Scheduler struct{}
 // Traits implements system.Scheduler.
 func (Scheduler) Traits() system.Traits {
 	return system.Traits{
-		Kind: system.KindPBS, Submit: "qsub", Lists: "-l -v -W", Sign: "pbsnodes",
+		Kind: system.KindPBS, Submit: "qsub", Cancel: "qdel", Lists: "-l -v -W", Sign: "pbsnodes",
 		NumberVariable: "PBS_JOBID", Starters: []string{"pbsdsh", "pbs_tmrsh"},
 		Clients: strings.Fields("qsub qstat qselect qdel qalter qhold qrls qsig qmsg qmove qorder qrerun qmgr pbsnodes pbs_rstat"),
 	}

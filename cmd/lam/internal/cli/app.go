@@ -37,7 +37,7 @@ func (a *App) printer() printer { return printer{&a.Output} }
 // exit code.
 func (a *App) Run(ctx context.Context, args []string) int {
 	root := newRoot(a)
-	root.SetArgs(args)
+	root.SetArgs(separateSubmitOptions(root, args))
 	err := root.ExecuteContext(ctx)
 	if err == nil {
 		return 0

@@ -45,6 +45,14 @@ Verdicts:
   files          appended and overwritten files are as in an undisturbed run
   incremental    a later checkpoint leaves out unchanged memory
 
+Batch systems:
+--submit tests a site from a login node of Slurm, PBS, Grid Engine or LSF. All that follows
+it are options of lam sbatch, lam qsub or lam bsub. It submits a short MPI job twice, plain
+and protected. The protected job is requeued, and with three nodes it loses its processes
+on one. The verdicts compare results and messages, and time a checkpoint. $MPIEXEC is
+the command that starts the ranks, if that is not your MPI's own launcher. No job or file
+is left, also after Ctrl-C. See docs/guide/site.md.
+
 MPI results:
 A second program checks derived datatypes, persistent and cancelled requests, collectives,
 MPI-IO, one-sided calls and threads, on the transports that jobs get. Calls that your MPI
@@ -73,23 +81,29 @@ type doctorCommand struct {
 	app                   *App
 	stage, network, files string
 	on                    hostFlags
-	quick                 bool
+	quick, submit         bool
 	wait                  time.Duration
 }
 
 func newDoctor(a *App) *cobra.Command {
 	d := &doctorCommand{app: a}
 	cmd := &cobra.Command{
-		Use:     "doctor [--quick] [--hostfile FILE | -H HOST,...] [--files DIR]",
-		Short:   "Test whether jobs can be protected here, and name what is missing",
-		Long:    doctorLong,
-		Args:    exactly(),
-		Example: "  lam doctor\n  lam doctor -H h1,h2,h3\n  lam doctor -H h1,h2 --files /scratch",
+		Use:   "doctor [--quick] [--hostfile FILE | -H HOST,...] [--files DIR] [--submit [OPTION]...]",
+		Short: "Test whether jobs can be protected here, and name what is missing",
+		Long:  doctorLong,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if d.submit {
+				return nil
+			}
+			return exactly()(cmd, args)
+		},
+		Example: "  lam doctor\n  lam doctor --submit --nodes=3 --ntasks-per-node=2 --account=mine\n  lam doctor -H h1,h2,h3\n  lam doctor -H h1,h2 --files /scratch",
 		RunE:    d.run,
 	}
 	d.on.add(cmd.Flags())
 	cmd.Flags().BoolVar(&d.quick, "quick", false, "only check the machine, in a second: no program is run, and there are no verdicts")
-	cmd.Flags().Var(usertext.DurationFlag(&d.wait, selftest.DefaultLimit), "wait", "how long the test jobs may take")
+	cmd.Flags().BoolVar(&d.submit, "submit", false, "test the site by two batch jobs, with the options that follow")
+	cmd.Flags().Var(usertext.DurationFlag(&d.wait, selftest.DefaultLimit), "wait", "how long the test jobs may take; with --submit the default is a day")
 	cmd.Flags().StringVar(&d.network, "network", "", "`KIND` of network, as for lam boot")
 	cmd.Flags().StringVar(&d.files, "files", "", "only test file rollback on the file system of `DIR`")
 	cmd.Flags().StringVar(&d.stage, "stage", "", "used by the command itself")
@@ -97,7 +111,13 @@ func newDoctor(a *App) *cobra.Command {
 	return cmd
 }
 
-func (d *doctorCommand) run(cmd *cobra.Command, _ []string) error {
+func (d *doctorCommand) run(cmd *cobra.Command, args []string) error {
+	if d.wait <= 0 {
+		return cmdline.Usage("--wait %v: must be positive", d.wait)
+	}
+	if d.submit {
+		return d.testSite(cmd, args)
+	}
 	if d.files != "" {
 		return d.tryFiles(cmd.Context())
 	}
@@ -112,9 +132,6 @@ func (d *doctorCommand) run(cmd *cobra.Command, _ []string) error {
 	if d.network != "" {
 		return cmdline.Usage("--network is for other hosts: name them with -H or --hostfile")
 	}
-	if d.wait <= 0 {
-		return cmdline.Usage("--wait %v: must be positive", d.wait)
-	}
 	c, err := d.config()
 	if err != nil {
 		return err
@@ -123,9 +140,13 @@ func (d *doctorCommand) run(cmd *cobra.Command, _ []string) error {
 	case "":
 		return d.examineHere(cmd.Context(), c)
 	case stageSelfTest:
-		return selftest.Serve(cmd.Context(), selftest.Config{Lam: c.Stage(d.stage)[0], Limit: d.wait, Launcher: batch.Product{}.Allocation(&d.app.Invocation).Launcher}, d.app.Stdin, d.app.Stdout)
+		return selftest.Serve(cmd.Context(), d.selfTest(c.Stage(d.stage)[0]), d.app.Stdin, d.app.Stdout)
 	}
 	return c.RunStage(cmd.Context(), d.stage, d.app.Stdin, d.app.Stdout)
+}
+
+func (d *doctorCommand) selfTest(lam string) selftest.Config {
+	return selftest.Config{Lam: lam, Limit: d.wait, Launcher: batch.Product{}.Allocation(&d.app.Invocation).Launcher}
 }
 
 // examineHere checks this machine and, unless quick, runs the self-test.
@@ -139,7 +160,7 @@ func (d *doctorCommand) examineHere(ctx context.Context, c doctor.Config) (err e
 		if d.app.Terminal {
 			d.app.Note("running test jobs, for %v at most", d.wait)
 		}
-		verdicts, err = selftest.Run(ctx, append(c.Stage(stageSelfTest), "--wait", d.wait.String()), all)
+		verdicts, err = selftest.Run(ctx, append(c.Stage(stageSelfTest), "--wait", d.wait.String()), all, nil)
 	}
 	if ctx.Err() != nil {
 		return cmdline.WithExit(exitInterrupted, errors.New("interrupted"))
@@ -225,11 +246,13 @@ func (out printer) showHealth(all []doctor.Result) error {
 		err = out.EmitJSON(all)
 	case first < 0:
 		err = out.showResults("CHECK", all)
+	case first == 0:
+		err = out.showResults("VERDICT", all)
 	default:
 		err = cmp.Or(out.showResults("CHECK", all[:first]), out.Say(""), out.showResults("VERDICT", all[first:]))
 	}
 	host, _ := os.Hostname() // the sentence holds without it
-	if request := doctor.ForAdministrator(all, host); err == nil && request != "" && out.Format != cmdline.FormatJSON {
+	if request := doctor.ForAdministrator(all, cmp.Or(selftest.ComputeNode(all), host)); err == nil && request != "" && out.Format != cmdline.FormatJSON {
 		err = out.Say("\nTo your administrator: %q", request)
 	}
 	if err != nil {
