@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/state/restore"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
 )
 
@@ -113,7 +114,11 @@ func (b *builder) kept(ctx context.Context, p *rebuilt) error {
 	}
 	left, err := process.Restore(ctx, p.f, want)
 	for _, text := range notes {
-		b.noteAttribute(p.img.PID, text)
+		if text == process.NewGroups {
+			b.note(job.Note{Kind: job.NoteAttribute, Text: text})
+		} else {
+			b.noteAttribute(p.img.PID, text)
+		}
 	}
 	for _, l := range left {
 		b.note(l.Note(fmt.Sprintf("process %d: ", p.img.PID)))

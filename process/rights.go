@@ -42,6 +42,9 @@ func rights(have, want *image.Process) []change {
 	return list
 }
 
+// NewGroups is the note of Permitted that holds for all processes of a restart alike.
+const NewGroups = "the user's supplementary groups have changed, as they do with each run of a Grid Engine job, and the processes have the new ones"
+
 // Permitted returns want, limited to the rights that a process with the rights have can obtain,
 // and reports the differences: capabilities missing from have; groups other than its own, unless
 // the process is root's and may call setgroups(2); and no_new_privs, which cannot be cleared.
@@ -77,7 +80,7 @@ func permitted(have, img *image.Rights, root bool) (want *image.Rights, differs 
 	}
 	if !root && !slices.Equal(have.Groups, img.Groups) {
 		w.Groups = have.Groups
-		notes = append(notes, "the user's supplementary groups have changed, and it has the new ones")
+		notes = append(notes, NewGroups)
 	}
 	if have.NoNewPrivs && !img.NoNewPrivs {
 		w.NoNewPrivs = true

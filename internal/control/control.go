@@ -166,7 +166,7 @@ type Checkpointed struct {
 	TookMS  float64   `json:"took_ms,omitempty"` // in all; only of batch jobs
 
 	Dir    string `json:"dir,omitempty"`    // the shared directory that has it, too
-	Stored int64  `json:"stored,omitempty"` // bytes that were written there; the rest was there already
+	Stored int64  `json:"stored,omitempty"` // bytes that were written there, or by a batch job; the rest was there already
 }
 
 // String says in a few words what a checkpoint without a Dir has brought.

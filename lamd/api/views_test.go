@@ -182,6 +182,12 @@ func TestEndedView(t *testing.T) {
 			}},
 			control.Ended{Summary: "job 7 (cg): 2 recoveries; paused 150 ms, repeated 1 ms of work"},
 		},
+		"recovered in an earlier run": {
+			scheduler.Job{ID: 7, Spec: job.Spec{Name: "cg"}, ExitCode: new(int), Recoveries: 2, Restarts: 1, Bills: []scheduler.Bill{
+				{Cause: "restart", MS: map[string]float64{"total": 100}},
+			}},
+			control.Ended{Summary: "job 7 (cg): 1 recovery; 1 restart"},
+		},
 		"moved": {
 			scheduler.Job{ID: 7, Spec: job.Spec{Name: "cg"}, ExitCode: new(int), Recoveries: 1, Moves: 1, Bills: []scheduler.Bill{
 				{Live: true, MS: map[string]float64{"total": 100}},

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/system/known"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/cost"
 	"github.com/lampause/lampause/internal/doctor/selftest"
 	"github.com/lampause/lampause/internal/wait"
 )
@@ -110,8 +111,9 @@ func (j *protectedJob) order(ctx context.Context, v ledger.Verb) (control.Checkp
 }
 
 // Checkpoint implements selftest.ProtectedJob.
-func (j *protectedJob) Checkpoint(ctx context.Context) (control.Checkpointed, error) {
-	return j.order(ctx, ledger.VerbCheckpoint)
+func (j *protectedJob) Checkpoint(ctx context.Context) (selftest.Checkpoint, error) {
+	done, err := j.order(ctx, ledger.VerbCheckpoint)
+	return selftest.Checkpoint{Bytes: done.Stored, Took: cost.FromMS(done.TookMS)}, err
 }
 
 // FailNode implements selftest.ProtectedJob.

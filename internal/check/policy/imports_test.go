@@ -138,7 +138,7 @@ func layers() []struct {
 		{"internal/check/progtest", []string{"internal/host/companion", "internal/mpilib/mpich"}, "programs for tests"},
 		{"internal/check/slurmtest", []string{"internal/check"}, "a batch system for tests"},
 		{"internal/readers", []string{"internal/kernel", "internal/proc"}, "who reads a pipe"},
-		{"internal/doctor", []string{"job", "internal/rankenv", "internal/fabriccheck", "internal/engine/sandbox", "internal/pid1", "internal/proc", "internal/stream", "internal/cpus", "internal/host/companion", "internal/kernel", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/paths", "internal/host/version", "lamd/nodelink"}, "tries what a machine can do"},
+		{"internal/doctor", []string{"job", "internal/cost", "internal/trips", "internal/usertext", "internal/rankenv", "internal/fabriccheck", "internal/engine/sandbox", "internal/pid1", "internal/proc", "internal/stream", "internal/cpus", "internal/host/companion", "internal/kernel", "internal/host/limits", "internal/mpilib/mpich", "internal/mpilib", "internal/paths", "internal/host/version", "lamd/nodelink"}, "tries what a machine can do"},
 		{"lamd", slices.Concat(siblings(), []string{
 			"internal/scratchdir", "internal/state/scratch", "internal/state/bulk", "internal/state/helper", "internal/unmapped", "internal/aside", "internal/netnames",
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cost", "internal/cpus", "internal/doctor", "internal/engine",

@@ -1,6 +1,7 @@
 package schedulers
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -43,6 +44,7 @@ func TestGridEngine(t *testing.T) {
 			s.qsub("job.sh")
 			s.interrupt("", tier.Pick([]int{1, 2}, []int{1})...)
 			s.gridResults("", "")
+			s.want("messages about single processes", strings.Join(regexp.MustCompile(`process \d+: .*groups.*`).FindAllString(s.text("err"), -1), "\n"), "")
 			s.wantKept()
 		},
 		"one-line": func(s *story) { // neither the next line nor the trap may run early

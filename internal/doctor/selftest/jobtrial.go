@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/internal/wait"
@@ -54,7 +53,7 @@ type jobOutcome struct {
 type protectedOutcome struct {
 	jobOutcome
 	stage      stage // the last one that began
-	checkpoint control.Checkpointed
+	checkpoint Checkpoint
 	recovery   time.Duration
 	requeue    time.Duration
 }

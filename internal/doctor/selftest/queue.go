@@ -2,8 +2,7 @@ package selftest
 
 import (
 	"context"
-
-	"github.com/lampause/lampause/internal/control"
+	"time"
 )
 
 // The files of a test job, in its directory.
@@ -55,9 +54,15 @@ type JobStatus struct {
 // ProtectedJob is a Job that takes orders while it runs.
 type ProtectedJob interface {
 	Job
-	Checkpoint(ctx context.Context) (control.Checkpointed, error)
+	Checkpoint(ctx context.Context) (Checkpoint, error)
 	// FailNode kills the job's processes on one node, and returns when the job has recovered.
 	FailNode(ctx context.Context) error
 	// Requeue ends the run as its time limit would, and returns when its last checkpoint is stored.
 	Requeue(ctx context.Context) error
+}
+
+// Checkpoint is what a ProtectedJob has written to its directory of checkpoints, and how long that took.
+type Checkpoint struct {
+	Bytes int64
+	Took  time.Duration
 }

@@ -232,11 +232,11 @@ func (f *siteFindings) given(option string) bool {
 
 func (f *siteFindings) judgeCheckpoint() []doctor.Result {
 	o := f.protected
-	took := cost.FromMS(o.checkpoint.TookMS)
-	if o.checkpoint.Stored == 0 || took == 0 || o.shape.nodes == 0 {
+	took := o.checkpoint.Took
+	if o.checkpoint.Bytes == 0 || took == 0 || o.shape.nodes == 0 {
 		return nil
 	}
-	rate := float64(o.checkpoint.Stored) / took.Seconds()
+	rate := float64(o.checkpoint.Bytes) / took.Seconds()
 	half := o.shape.memory / 2
 	whole := time.Duration(float64(half) * float64(o.shape.nodes) / rate * float64(time.Second))
 	every := cost.Account{}.Charge(0, cost.Guess(whole)).Interval(cost.BatchInterval, cost.NodeLife/time.Duration(o.shape.nodes))
@@ -245,7 +245,7 @@ func (f *siteFindings) judgeCheckpoint() []doctor.Result {
 		size += fmt.Sprintf(" on each of %d nodes", o.shape.nodes)
 	}
 	return []doctor.Result{
-		passed(verdictCheckpoint, fmt.Sprintf("%s MB/s to %s: %s in %s", figure(rate/1e6), f.storeDir, job.SizeText(o.checkpoint.Stored), roughly(took))),
+		passed(verdictCheckpoint, fmt.Sprintf("%s MB/s to %s: %s in %s", figure(rate/1e6), f.storeDir, job.SizeText(o.checkpoint.Bytes), roughly(took))),
 		passed(verdictHalfNode, fmt.Sprintf("at that rate, %s take %s to write; expect a checkpoint every %s", size, roughly(whole), roughly(every))),
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/doctor"
 )
 
@@ -20,7 +19,7 @@ func workingSite() *siteFindings {
 		protected: protectedOutcome{
 			jobOutcome: jobOutcome{shape: shape{4, 2, 256e9}, latency: 12.5, rate: 1.5e9},
 			stage:      stageEnd, recovery: 7 * time.Second, requeue: 3 * time.Minute,
-			checkpoint: control.Checkpointed{Stored: 512e6, TookMS: 512},
+			checkpoint: Checkpoint{Bytes: 512e6, Took: 512 * time.Millisecond},
 		},
 	}
 }
