@@ -112,12 +112,18 @@ func cores() int {
 }
 
 // HasFabric reports whether the results of Run show a working RDMA port, or a working provider of the site.
-func HasFabric(all []Result) bool { return WorkingFabric(all) != "" }
+func HasFabric(all []Result) bool { return slices.ContainsFunc(all, carriesData) }
 
-// WorkingFabric returns the value of --fabric that the results of Run show to work, or "".
-func WorkingFabric(all []Result) string {
+func carriesData(r Result) bool {
+	return (r.Check == checkFabric || r.Check == checkSiteFabric) && strings.Contains(r.Detail, "carry data")
+}
+
+// FastFabric returns the value of --fabric that the results of Run show to work on an adapter, or "".
+func FastFabric(all []Result) string {
 	works := func(check string) bool {
-		return slices.ContainsFunc(all, func(r Result) bool { return r.Check == check && strings.Contains(r.Detail, "carry data") })
+		return slices.ContainsFunc(all, func(r Result) bool {
+			return r.Check == check && carriesData(r) && !strings.HasSuffix(r.Detail, withoutAdapter)
+		})
 	}
 	switch {
 	case works(checkSiteFabric):

@@ -19,6 +19,9 @@ const (
 	checkSiteFabricHosts = "libfabric between hosts"
 )
 
+// withoutAdapter ends the detail of a provider that works, and is no faster than the default network.
+const withoutAdapter = ", over IP"
+
 const cureSiteFabric = "--fabric ofi would fall back to TCP. Load the module of the site's libfabric or name its file in LAM_FABRIC_LIBRARY, " +
 	"and choose a provider with FI_PROVIDER; FI_LOG_LEVEL=warn makes it say more"
 
@@ -62,13 +65,19 @@ func checkSite(ctx context.Context, links []string) []Result {
 	if p.Failed() {
 		return []Result{{Check: checkSiteFabric, Status: Warn, Detail: strings.TrimPrefix(p.Problem(), "this host: "), Cure: cureSiteFabric}}
 	}
-	if core, _, _ := strings.Cut(p.Provider(), ";"); len(links) > 0 && slices.Contains([]string{"tcp", "net", "udp", "sockets"}, core) {
+	core, _, _ := strings.Cut(p.Provider(), ";")
+	overIP := slices.Contains([]string{"tcp", "net", "udp", "sockets"}, core)
+	if overIP && len(links) > 0 {
 		return []Result{{
 			Check: checkSiteFabric, Status: Warn, Detail: p.Ports[0] + ", which does not use " + links[0],
 			Cure: "--fabric ofi would gain nothing. Load a libfabric with a provider for that adapter, or change FI_PROVIDER",
 		}}
 	}
-	return []Result{{Check: checkSiteFabric, Status: OK, Detail: p.Ports[0] + ": two processes carry data with --fabric ofi"}}
+	r := Result{Check: checkSiteFabric, Status: OK, Detail: p.Ports[0] + ": two processes carry data with --fabric ofi"}
+	if overIP {
+		r.Detail += withoutAdapter
+	}
+	return []Result{r}
 }
 
 // SiteFabricBetween checks the site's libfabric between each host and the next. links are those of any host.

@@ -25,6 +25,9 @@ func wantScreen(t *testing.T, screen string, status int, patterns ...string) {
 	if _, warnings, _ := strings.Cut(screen, "\nwarnings:"); regexp.MustCompile(`rolling back|recover|restart|groups`).MatchString(warnings) {
 		t.Error("the warnings have messages that need no attention")
 	}
+	if strings.Contains(screen, "--fabric") {
+		t.Error("--fabric is advised without an adapter")
+	}
 	rest := screen
 	for _, p := range append(patterns, fmt.Sprintf(`^status %d\nfiles: \.\nlisted: 0\nqueued: 0$`, status)) {
 		at := regexp.MustCompile("(?m)" + p).FindStringIndex(rest)
@@ -87,13 +90,13 @@ func slurmDoctorStories() []slurmtest.Story {
 			goodScreen("2 ranks on 2 nodes, started by srun", "2 ranks on 2 nodes", "warn +not tried")...),
 		story("one-rank", 1, "lam doctor DOCTOR", 0, `^protected job +OK +1 rank on 1 node`, `^latency +warn +not measured`),
 		story("refused", 1, "lam doctor DOCTOR -p nowhere", 1, `^plain job +missing +sbatch: .*[Ii]nvalid partition`, `such as an account or a queue`),
-		story("queued", 1, "lam doctor --wait 3s DOCTOR --hold", 1, `^plain job +missing +waiting for its start: not done after 3s`, `allow more time with --wait`),
+		story("queued", 1, "lam doctor --wait 3s DOCTOR --hold", 1, `^plain job +missing +the 3s of --wait have passed, before its script began`, `allow more time with --wait`),
 		story("interrupted", 2, interrupt("INT", "protected job .* takes a checkpoint"), 130, `^lam: cancelling the test jobs`),
 		story("interrupted-in-queue", 1, interrupt("INT", "for its next run"), 130, `^lam: cancelling the test jobs`),
 		story("killed", 1, interrupt("KILL", "protected job .* runs on"), 137, `^lam: cancelling the test jobs`),
 
 		story("unshared-directory", 1, `cd "$(mktemp -d -p /dev/shm)"; trap 'rmdir $PWD' EXIT; lam doctor DOCTOR`, 1,
-			`^plain job +missing +it has ended before its start`, `in a directory that the compute nodes share`),
+			`^plain job +missing +it has ended before its script began`, `in a directory that the compute nodes share`),
 		story("unshared-lam", 1, `own=$(mktemp -d -p /tmp); trap 'rm -r $own' EXIT; cp "$(command -v lam)" $own; $own/lam doctor DOCTOR`, 1,
 			`^plain job +OK`, `^protected job +missing`, `lam does not run on n\d+: install it in a directory that the compute nodes share`),
 		{Name: "firewall", Nodes: 2, Tell: func(t *testing.T, c *slurmtest.Cluster) {
@@ -157,7 +160,7 @@ func TestDoctorFindsFaultsOfGridEngine(t *testing.T) {
 	stories := map[string]func(*story){
 		"unshared-directory": func(s *story) { // the job stays in the queue, in the error state
 			wantScreen(s.T, job{s, c}.runDoctor(`cd "$(mktemp -d -p /dev/shm)"`, 1), 1,
-				`^plain job +missing +it has ended before its start: .*can't`, `in a directory that the compute nodes share`)
+				`^plain job +missing +it has ended before its script began: .*can't`, `in a directory that the compute nodes share`)
 		},
 		"no-namespaces": func(s *story) {
 			wantScreen(s.T, job{s, c}.runDoctor("", 1), 1,

@@ -105,7 +105,7 @@ func (t *jobTrial) await(ctx context.Context, what string, happened func() bool)
 		case t.status.Ended:
 			return errors.New(strings.TrimSuffix("it has ended before "+what+": "+t.status.Why, ": "))
 		case !wait.Sleep(ctx, filePoll):
-			return fmt.Errorf("waiting for %s: %w", what, context.Cause(ctx))
+			return fmt.Errorf("%w, before %s", context.Cause(ctx), what)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func inTime(ctx context.Context, stage func(context.Context) error) error {
 
 func (t *jobTrial) awaitStart(ctx context.Context) error {
 	t.tell("waits in the queue")
-	err := t.await(ctx, "its start", func() bool { return t.read("host") != "" })
+	err := t.await(ctx, "its script began", func() bool { return t.read("host") != "" })
 	if err == nil {
 		t.tell("runs on %s", strings.TrimSpace(t.read("host")))
 	}

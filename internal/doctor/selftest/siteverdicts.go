@@ -219,7 +219,7 @@ func (f *siteFindings) judgeMessages() []doctor.Result {
 // chooseFabric returns the option for the fast network of the site, if that works and would help.
 func (f *siteFindings) chooseFabric() string {
 	latency, bandwidth := f.slowMessages()
-	fabric := doctor.WorkingFabric(f.plain.checks)
+	fabric := doctor.FastFabric(f.plain.checks)
 	if fabric == "" || !latency && !bandwidth || f.protected.shape.nodes < 2 || f.given("--fabric") {
 		return ""
 	}

@@ -78,6 +78,12 @@ func TestVerdictsOfFaults(t *testing.T) {
 			func(f *siteFindings) { f.protected.rate, f.plain.checks = 1e8, []doctor.Result{adapter} },
 			`bandwidth\|warn\|.*again with --fabric=ofi(.|\n)*lam sbatch --lam-spares=1 --fabric=ofi -N`, `latency\|warn`,
 		},
+		"slow beside a provider for IP": {
+			func(f *siteFindings) {
+				f.protected.rate, f.plain.checks = 1e8, []doctor.Result{{Check: adapter.Check, Status: doctor.OK, Detail: adapter.Detail + ", over IP"}}
+			},
+			`bandwidth\|warn`, "--fabric",
+		},
 		"fast beside an adapter": {func(f *siteFindings) { f.plain.checks = []doctor.Result{adapter} }, "options", "--fabric"},
 		"one node beside the spare": {
 			func(f *siteFindings) { f.plain.shape.nodes, f.protected.shape.nodes = 2, 1 },

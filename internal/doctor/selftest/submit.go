@@ -46,7 +46,7 @@ func ServeSubmit(ctx context.Context, c Config, q Queue, say func(format string,
 // queueTimeout says that --wait has passed.
 type queueTimeout struct{ limit time.Duration }
 
-func (e queueTimeout) Error() string { return fmt.Sprintf("not done after %v", e.limit) }
+func (e queueTimeout) Error() string { return fmt.Sprintf("the %v of --wait have passed", e.limit) }
 
 // submission is the test of a site by a plain job, and then a protected one.
 type submission struct {
