@@ -225,7 +225,7 @@ func (j *Job) readStep(s *ledger.Stored) {
 	}
 	if f := r.Failure; f != nil {
 		j.ExitCode, j.KeptUntil = exitCode(unix.WaitStatus(f.Status)), f.Until
-		if f.Killed {
+		if f.Killed || f.Status == 0 { // a script that succeeds is kept for no other reason
 			j.note("a process was killed, as for lack of memory")
 		}
 	}
@@ -285,7 +285,7 @@ func (j *Job) judge() {
 			j.note("stored and never resumed: %s, in %s", system.ShellCommand(s.Program.Argv), s.Program.Dir)
 		}
 	}
-	if j.Idle > 0 {
+	if j.Idle > 0 && !j.Vanished() {
 		j.note("did nothing for %s: it may hang", usertext.Count(j.Idle, "whole run", "whole runs"))
 	}
 	if j.Tasks > 0 {

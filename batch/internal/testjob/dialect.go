@@ -71,6 +71,9 @@ func CheckOptions(scheduler system.Scheduler, c script.Command) error {
 	if len(c.Script) > 0 || c.Wrap != nil {
 		return fmt.Errorf("lam doctor submits a script of its own: give only options of %s after --submit", SubmitCommand(scheduler))
 	}
+	if at := slices.Index(c.Options, "-o"); at >= 0 && slices.Contains(c.Options[at:min(at+2, len(c.Options))], "json") {
+		return errors.New("-o json is an option of lam doctor: give it before --submit")
+	}
 	names := c.Options
 	if scheduler != nil {
 		options, _ := system.SplitOptions(c.Options, scheduler.CountValues)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"time"
 
@@ -34,7 +35,27 @@ func (j *plainJob) Number() string { return j.number }
 // Status implements selftest.Job.
 func (j *plainJob) Status(ctx context.Context) (selftest.JobStatus, error) {
 	s, err := known.NewClient(j.getenv).Query(ctx, j.identity)
-	return selftest.JobStatus{Ended: s.Ended || s.Error != "", Running: s.Running, Why: cmp.Or(s.Error, s.State)}, err
+	return j.addReason(ctx, j.identity, selftest.JobStatus{Ended: s.Ended || s.Error != "", Running: s.Running, Why: cmp.Or(s.Error, s.State)}), err
+}
+
+var (
+	reasonField = regexp.MustCompile(`JobState=PENDING Reason=(\S+)`)
+	// lastingReason matches those that no waiting ends. Source: JOB REASON CODES in squeue(1).
+	lastingReason = regexp.MustCompile(`^(Partition(TimeLimit|NodeLimit|Config)|BadConstraints|Invalid(QOS|Account)|(QOS|Assoc)M(ax|in)\w*PerJob(Limit)?|launch_failed\w*)$`)
+)
+
+// addReason adds why a job of Slurm waits. Slurm accepts jobs that exceed a limit, and never starts them.
+func (j *plainJob) addReason(ctx context.Context, id system.Identity, s selftest.JobStatus) selftest.JobStatus {
+	if s.Why != "PENDING" {
+		return s
+	}
+	s.Why = ""
+	text, _ := known.NewClient(j.getenv).Control(ctx, "show", "job", id.Number) // then it just waits
+	if m := reasonField.FindStringSubmatch(text); m != nil && m[1] != "None" {
+		s.Why, s.Barred = m[1], lastingReason.MatchString(m[1])
+		s.Ended = s.Barred
+	}
+	return s
 }
 
 // Remove implements selftest.Job.
@@ -94,7 +115,7 @@ func (j *protectedJob) Status(ctx context.Context) (selftest.JobStatus, error) {
 		status, _ := known.NewClient(j.getenv).Query(ctx, id) // then it counts as waiting
 		s.Ended, s.Why = status.Error != "", status.Error
 	}
-	return s, err
+	return j.addReason(ctx, id, s), err
 }
 
 // order has the running job carry out an order.

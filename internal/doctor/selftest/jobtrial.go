@@ -38,15 +38,16 @@ type shape struct {
 
 // jobOutcome is what a job has left in its directory.
 type jobOutcome struct {
-	err      error // it did not get to its end
-	host     string
-	checks   []doctor.Result // of that host; nil if lam did not run there
-	shape    shape
-	results  map[string]string // by the name of the file
-	latency  float64           // in microseconds, of 8 bytes; 0 if not measured
-	rate     float64           // bytes a second, of messages of a megabyte
-	output   string
-	exitCode *int
+	err        error // it did not get to its end
+	host       string
+	checks     []doctor.Result // of that host; nil if lam did not run there
+	lacksStore bool            // that host does not see the directory for checkpoints
+	shape      shape
+	results    map[string]string // by the name of the file
+	latency    float64           // in microseconds, of 8 bytes; 0 if not measured
+	rate       float64           // bytes a second, of messages of a megabyte
+	output     string
+	exitCode   *int
 }
 
 // protectedOutcome adds what happened on the way.
@@ -94,20 +95,32 @@ func (t *jobTrial) tell(format string, args ...any) {
 func (t *jobTrial) await(ctx context.Context, what string, happened func() bool) error {
 	for began, next := time.Now(), time.Now(); ; {
 		if !time.Now().Before(next) {
-			if now, err := t.job.Status(ctx); err == nil { // else it may answer later
-				t.status = now
-			}
+			t.refreshStatus(ctx)
 			next = time.Now().Add(min(max(askSoon, time.Since(began)/10), askLate))
 		}
 		switch {
 		case happened():
 			return nil
+		case t.status.Barred:
+			return curable{errors.New("the batch system will not start it: " + t.status.Why), cureLimits}
 		case t.status.Ended:
 			return errors.New(strings.TrimSuffix("it has ended before "+what+": "+t.status.Why, ": "))
 		case !wait.Sleep(ctx, filePoll):
 			return fmt.Errorf("%w, before %s", context.Cause(ctx), what)
 		}
 	}
+}
+
+// refreshStatus asks the batch system, and tells a new reason for waiting.
+func (t *jobTrial) refreshStatus(ctx context.Context) {
+	now, err := t.job.Status(ctx)
+	if err != nil { // it may answer later
+		return
+	}
+	if !now.Running && !now.Ended && now.Why != "" && now.Why != t.status.Why {
+		t.tell("waits for this reason: %s", now.Why)
+	}
+	t.status = now
 }
 
 // inTime runs a stage of a job that has left the queue.
@@ -219,10 +232,20 @@ func (t *jobTrial) collect(err error) jobOutcome {
 			o.latency, o.rate = cmp.Or(o.latency, us), bytes/us*1e6 // the sizes ascend
 		}
 	}
-	if o.err == nil {
-		o.err = o.checkResults()
-	}
+	o.lacksStore = t.read("store") != ""
+	o.err = cmp.Or(diagnoseLaunch(strings.TrimSpace(t.read("status"))), o.err, o.checkResults())
 	return o
+}
+
+// diagnoseLaunch returns the error for the exit status of a launcher that has failed; nil for "".
+func diagnoseLaunch(status string) error {
+	switch status {
+	case "":
+		return nil
+	case "126", "127":
+		return curable{errors.New("the launcher or the program cannot be run on the nodes"), cureLauncher}
+	}
+	return errors.New("the launcher has ended with " + status)
 }
 
 // errWrong says that a job has ended without the results that the program always has.

@@ -45,7 +45,8 @@ type Job interface {
 type JobStatus struct {
 	Running bool
 	Ended   bool   // or it will never start
-	Why     string // the batch system's words for that
+	Why     string // the batch system's words for that, or for why the job waits
+	Barred  bool   // by a limit of its queue, it will not start; also Ended
 
 	Resumed  bool // a run of a ProtectedJob has continued from a checkpoint
 	ExitCode *int // of a ProtectedJob that has ended

@@ -48,6 +48,8 @@ const (
 	cureCompiler = "load the modules of your MPI and its compiler, or set MPICC to its C compiler"
 	cureLauncher = "set MPIEXEC to the command with which your scripts start an MPI program, such as MPIEXEC='srun --mpi=pmix'"
 	cureOptions  = "after --submit, give the options that your own jobs need here, such as an account or a queue"
+	cureLimits   = "after --submit, ask for a time and for nodes that this queue allows; a run needs about two minutes"
+	cureNoise    = "lampause does not speed messages up, so the plain job was probably disturbed; repeat the test on nodes that no other job uses"
 	cureReport   = "-o json before --submit shows all that the job has printed; docs/troubleshooting.md explains the messages of lam"
 )
 
@@ -100,7 +102,8 @@ func failedJob(name string, o jobOutcome, cure string) doctor.Result {
 		r.Cure = c.cure
 	} else if errors.As(o.err, &queueTimeout{}) {
 		r.Cure = "allow more time with --wait before --submit, or choose a queue for short jobs after it"
-	} else if said := quoteOutput(o.output); said != "" {
+	}
+	if said := quoteOutput(o.output); said != "" {
 		r.Cure += ". The job has printed:" + said
 	}
 	return r
@@ -124,8 +127,11 @@ func (f *siteFindings) judgePlain() (r doctor.Result) {
 		return failedJob(verdictPlain, jobOutcome{err: f.unprepared}, "")
 	case o.err != nil && o.host == "":
 		return failedJob(verdictPlain, o, "it has written nothing in "+f.dir+": run lam doctor in a directory that the compute nodes share")
+	case strings.Count(o.output, "step 1 right") > 1:
+		o.err = errors.New("each rank has run alone")
+		r = failedJob(verdictPlain, o, f.launcher+" does not belong to the MPI of "+doctor.Compiler()+": "+cureLauncher)
 	case o.err != nil:
-		r = failedJob(verdictPlain, o, "this fails without lampause. All nodes must see "+f.dir+", and reach each other. The launcher was "+f.launcher+"; for another, "+cureLauncher)
+		r = failedJob(verdictPlain, o, "this fails without lampause. The job needs 512 MB of memory on each node, and all nodes must see "+f.dir+" and reach each other. The launcher was "+f.launcher+"; for another, "+cureLauncher)
 	default:
 		r = passed(verdictPlain, o.shape.String()+", started by "+f.launcher)
 	}
@@ -180,11 +186,6 @@ func (f *siteFindings) findCure() string {
 	return cureReport
 }
 
-func (f *siteFindings) slowMessages() (latency, bandwidth bool) {
-	plain, own := f.plain, f.protected
-	return own.latency > slower*plain.latency, slower*own.rate < plain.rate
-}
-
 func (f *siteFindings) judgeMessages() []doctor.Result {
 	plain, own, where := f.plain, f.protected, " between nodes"
 	switch {
@@ -199,28 +200,36 @@ func (f *siteFindings) judgeMessages() []doctor.Result {
 		passed(verdictLatency, fmt.Sprintf("%s us%s, against %s us plain: %.2f times", figure(own.latency), where, figure(plain.latency), own.latency/plain.latency)),
 		passed(verdictBandwidth, fmt.Sprintf("%s MB/s%s, against %s MB/s plain: %.2f times", figure(own.rate/1e6), where, figure(plain.rate/1e6), own.rate/plain.rate)),
 	}
-	latency, bandwidth := f.slowMessages()
-	for i, slow := range []bool{latency, bandwidth} {
-		if slow {
-			all[i].Status = doctor.Warn
+	for i, slowdown := range []float64{own.latency / plain.latency, plain.rate / own.rate} {
+		switch {
+		case slowdown < 1.0/slower:
+			all[i].Status, all[i].Cure = doctor.Warn, cureNoise
+		case slowdown > slower:
+			all[i].Status, all[i].Cure = doctor.Warn, f.cureSlowMessages()
 		}
 	}
-	if first := slices.IndexFunc(all, func(r doctor.Result) bool { return r.Status != doctor.OK }); first >= 0 {
-		all[first].Cure = "if another test confirms that, jobs that mostly wait for messages run slower under lampause here; "
-		if fabric := f.chooseFabric(); fabric != "" {
-			all[first].Cure += "run this test again with " + fabric + " after --submit, which uses the site's fast network"
-		} else {
-			all[first].Cure += "see docs/cluster.md#network-between-nodes, and docs/rdma.md for fast networks"
-		}
+	if all[0].Cure == all[1].Cure {
+		all[1].Cure = ""
 	}
 	return all
 }
 
+func (f *siteFindings) cureSlowMessages() string {
+	const meaning = "if another test confirms that, jobs that mostly wait for messages run slower under lampause here; "
+	switch fabric := f.chooseFabric(); {
+	case fabric != "":
+		return meaning + "run this test again with " + fabric + " after --submit, which uses the site's fast network"
+	case f.protected.shape.nodes == 1:
+		return meaning + "docs/changes.md#mpi-settings lists the transports that lampause switches off"
+	}
+	return meaning + "see docs/cluster.md#network-between-nodes, and docs/rdma.md for fast networks"
+}
+
 // chooseFabric returns the option for the fast network of the site, if that works and would help.
 func (f *siteFindings) chooseFabric() string {
-	latency, bandwidth := f.slowMessages()
+	slow := f.protected.latency > slower*f.plain.latency || slower*f.protected.rate < f.plain.rate
 	fabric := doctor.FastFabric(f.plain.checks)
-	if fabric == "" || !latency && !bandwidth || f.protected.shape.nodes < 2 || f.given("--fabric") {
+	if fabric == "" || !slow || f.protected.shape.nodes < 2 || f.given("--fabric") {
 		return ""
 	}
 	return "--fabric=" + fabric

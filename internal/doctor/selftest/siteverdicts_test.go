@@ -84,6 +84,11 @@ func TestVerdictsOfFaults(t *testing.T) {
 			},
 			`bandwidth\|warn`, "--fabric",
 		},
+		"a disturbed plain job": {func(f *siteFindings) { f.plain.latency = 3890 }, `latency\|warn\|.*probably disturbed`, "slower"},
+		"slow within a node": {
+			func(f *siteFindings) { f.plain.shape.nodes, f.protected.shape.nodes, f.protected.latency = 1, 1, 30 },
+			`latency\|warn\|.*within a node.*mpi-settings`, "rdma",
+		},
 		"fast beside an adapter": {func(f *siteFindings) { f.plain.checks = []doctor.Result{adapter} }, "options", "--fabric"},
 		"one node beside the spare": {
 			func(f *siteFindings) { f.plain.shape.nodes, f.protected.shape.nodes = 2, 1 },

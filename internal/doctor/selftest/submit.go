@@ -56,6 +56,7 @@ type submission struct {
 	found  siteFindings
 
 	dir, store string // of the programs and the jobs, and of the checkpoints; "" until they exist
+	made       string // the parent of store, if it is ours
 	jobs       []Job
 }
 
@@ -70,6 +71,10 @@ func (s *submission) test(ctx context.Context) {
 	s.say("the first is submitted by `%s`, and the second by `lam %s`", line, commandLine(slices.Concat([]string{f.request.Submit}, f.request.Own, f.request.Options)))
 	s.say("each has a limit of ten minutes unless you have set one, and uses %d MB on each node. Ctrl-C cancels them, and removes their files", megabytesPerNode)
 	if f.plain = s.runPlain(ctx); f.plain.err != nil {
+		return
+	}
+	if f.plain.lacksStore {
+		f.protected.err = curable{fmt.Errorf("not submitted, as %s does not see %s", f.plain.host, s.store), "name a directory with --lam-dir that all nodes share"}
 		return
 	}
 	if f.spares = f.request.Spares; f.spares < 0 {
@@ -94,6 +99,9 @@ func (s *submission) prepare(ctx context.Context) (err error) {
 	f := &s.found
 	if s.dir, err = makeTestDir("."); err != nil {
 		return curable{err, "run lam doctor in a directory that you may write to, and that the compute nodes share"}
+	}
+	if f.request.Dir != "" && os.Mkdir(f.request.Dir, 0o700) == nil { // as a job would
+		s.made = f.request.Dir
 	}
 	if s.store, err = makeTestDir(cmp.Or(f.request.Dir, s.dir)); err != nil {
 		return curable{err, "make that directory, or name another with --lam-dir"}
@@ -142,7 +150,7 @@ func (s *submission) newJob(name, lam string) (*jobTrial, error) {
 	}
 	var script strings.Builder
 	err = text.Execute(&script, map[string]any{
-		"Directive": s.found.request.Directive, "Dir": t.dir, "Gates": t.gates, "Programs": filepath.Join(s.dir, "programs"), "Lam": lam,
+		"Directive": s.found.request.Directive, "Dir": t.dir, "Gates": t.gates, "Programs": filepath.Join(s.dir, "programs"), "Lam": lam, "Store": s.store,
 		"Launcher": s.found.launcher, "Megabytes": megabytesPerNode,
 		"Libraries": os.Getenv("LD_LIBRARY_PATH"), // some sites pass no variables on
 	})
@@ -193,5 +201,6 @@ func (s *submission) remove(ctx context.Context) (err error) {
 	if err = errors.Join(err, os.RemoveAll(s.store), os.RemoveAll(s.dir)); err != nil { // nothing for ""
 		s.say("not all is removed: %v", err) // after an interrupt there are no verdicts
 	}
+	_ = os.Remove(s.made) // unless others have begun to use it
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -100,6 +101,12 @@ func newDoctor(a *App) *cobra.Command {
 		Example: "  lam doctor\n  lam doctor --submit --nodes=3 --ntasks-per-node=2 --account=mine\n  lam doctor -H h1,h2,h3\n  lam doctor -H h1,h2 --files /scratch",
 		RunE:    d.run,
 	}
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if err = cmdline.FlagError(cmd, err); strings.HasPrefix(err.Error(), "unknown") && !strings.Contains(err.Error(), "did you mean") {
+			return fmt.Errorf("%w; options of the batch system go after --submit", err)
+		}
+		return err
+	})
 	d.on.add(cmd.Flags())
 	cmd.Flags().BoolVar(&d.quick, "quick", false, "only check the machine, in a second: no program is run, and there are no verdicts")
 	cmd.Flags().BoolVar(&d.submit, "submit", false, "test the site by two batch jobs, with the options that follow")

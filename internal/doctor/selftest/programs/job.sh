@@ -8,8 +8,12 @@ export LD_LIBRARY_PATH={{quote .}}
 hostname >host
 {{- with .Lam}}
 {{quote .}} doctor --quick -o json >checks
+[ -d {{quote $.Store}} ] || echo unseen >store
 {{- end}}
-{{.Launcher}} {{quote .Programs}}/steps {{.Megabytes}} {{quote .Gates}} || exit
+{{.Launcher}} {{quote .Programs}}/steps {{.Megabytes}} {{quote .Gates}} || {
+	echo $? >status
+	exit 1
+}
 read -r ranks _ <shape
 if [ "$ranks" -gt 1 ]; then
 	{{.Launcher}} {{quote .Programs}}/trips 2 median >trips
