@@ -140,6 +140,8 @@ func Restore(ctx context.Context, cfg Config, r *image.Reader) (_ *Restored, err
 
 // builder is the state of one Restore.
 type builder struct {
+	rightsNoted sync.Map // notes of process.Permitted that a process has got
+
 	cfg  Config
 	r    *image.Reader
 	m    *image.Manifest

@@ -14,7 +14,6 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/state/restore"
-	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
 )
 
@@ -114,9 +113,7 @@ func (b *builder) kept(ctx context.Context, p *rebuilt) error {
 	}
 	left, err := process.Restore(ctx, p.f, want)
 	for _, text := range notes {
-		if text == process.NewGroups {
-			b.note(job.Note{Kind: job.NoteAttribute, Text: text})
-		} else {
+		if _, noted := b.rightsNoted.LoadOrStore(text, true); !noted { // the cause is the restart, not the process
 			b.noteAttribute(p.img.PID, text)
 		}
 	}

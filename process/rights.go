@@ -42,9 +42,6 @@ func rights(have, want *image.Process) []change {
 	return list
 }
 
-// NewGroups is the note of Permitted that holds for all processes of a restart alike.
-const NewGroups = "the user's supplementary groups have changed, as they do with each run of a Grid Engine job, and the processes have the new ones"
-
 // Permitted returns want, limited to the rights that a process with the rights have can obtain,
 // and reports the differences: capabilities missing from have; groups other than its own, unless
 // the process is root's and may call setgroups(2); and no_new_privs, which cannot be cleared.
@@ -80,7 +77,7 @@ func permitted(have, img *image.Rights, root bool) (want *image.Rights, differs 
 	}
 	if !root && !slices.Equal(have.Groups, img.Groups) {
 		w.Groups = have.Groups
-		notes = append(notes, NewGroups)
+		notes = append(notes, "the user's supplementary groups have changed, as with each run of a Grid Engine job, and all processes have the new ones")
 	}
 	if have.NoNewPrivs && !img.NoNewPrivs {
 		w.NoNewPrivs = true

@@ -1,7 +1,6 @@
 package schedulers
 
 import (
-	"regexp"
 	"strings"
 	"testing"
 
@@ -44,7 +43,9 @@ func TestGridEngine(t *testing.T) {
 			s.qsub("job.sh")
 			s.interrupt("", tier.Pick([]int{1, 2}, []int{1})...)
 			s.gridResults("", "")
-			s.want("messages about single processes", strings.Join(regexp.MustCompile(`process \d+: .*groups.*`).FindAllString(s.text("err"), -1), "\n"), "")
+			if notes, runs := strings.Count(s.text("err"), "groups have changed"), strings.Count(s.text("err"), "lam: run "); notes > runs {
+				s.Errorf("%d notes on groups in %d later runs", notes, runs)
+			}
 			s.wantKept()
 		},
 		"one-line": func(s *story) { // neither the next line nor the trap may run early

@@ -8,10 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/lampause/lampause/batch"
 	"github.com/lampause/lampause/internal/cmdline"
@@ -102,10 +102,10 @@ func newDoctor(a *App) *cobra.Command {
 		RunE:    d.run,
 	}
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		if err = cmdline.FlagError(cmd, err); strings.HasPrefix(err.Error(), "unknown") && !strings.Contains(err.Error(), "did you mean") {
-			return fmt.Errorf("%w; options of the batch system go after --submit", err)
+		if errors.As(err, new(*pflag.NotExistError)) {
+			return fmt.Errorf("%w; options of the batch system go after --submit", cmdline.FlagError(cmd, err))
 		}
-		return err
+		return cmdline.FlagError(cmd, err)
 	})
 	d.on.add(cmd.Flags())
 	cmd.Flags().BoolVar(&d.quick, "quick", false, "only check the machine, in a second: no program is run, and there are no verdicts")
