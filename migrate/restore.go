@@ -140,8 +140,6 @@ func Restore(ctx context.Context, cfg Config, r *image.Reader) (_ *Restored, err
 
 // builder is the state of one Restore.
 type builder struct {
-	rightsNoted sync.Map // notes of process.Permitted that a process has got
-
 	cfg  Config
 	r    *image.Reader
 	m    *image.Manifest
@@ -165,6 +163,8 @@ type builder struct {
 	readOnly map[int]bool // objects that are executed
 	memfds   map[int]bool // objects whose first description is given out
 	late     sync.Mutex   // guards descs while sessions get their terminals
+
+	rightsNoted sync.Map // notes of process.Permitted that a process has got
 
 	mu sync.Mutex // guards out.Times, out.Bytes, out.Notes, out.procs
 }
