@@ -58,7 +58,7 @@ func TestLogSharedWithTheCaller(t *testing.T) {
 	shell := exec.CommandContext(t.Context(), "timeout", "60", "bash", "-ec", `exec >log 2>&1; echo before
 		"$0" proc run --pid-file pid sh -c 'echo one; until [ -e gate ]; do sleep 0.05; done; echo two' &
 		until grep -q one log; do sleep 0.05; done
-		"$0" proc checkpoint --kill --pid "$(cat pid)" --out ckpt
+		"$0" proc checkpoint --kill --pid "$(cat pid)" --out ckpt >/dev/null 2>&1
 		wait; touch gate
 		"$0" proc restart ckpt
 		echo after`, w.program())
