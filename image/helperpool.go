@@ -43,7 +43,8 @@ func (p helperPool) offer(image *os.File, path, name string) error {
 // open returns a copy that it has read in full and found intact. A damaged one leaves the pool.
 func (p helperPool) open(ctx context.Context, part partID) (pages *pageFile, err error) {
 	err = p.with(func(dir *os.File) error {
-		if pages, err = openUnlisted(ctx, dir, part); IsDamage(err) {
+		// A copy that was missing may have been offered since.
+		if pages, err = openUnlisted(ctx, dir, part); IsDamage(err) && !errors.Is(err, os.ErrNotExist) {
 			return errors.Join(err, unlinkBeneath(dir, part.name(), 0))
 		}
 		return err
