@@ -38,7 +38,11 @@ type Engine struct {
 	Args  []string // of mpirun; they may overrule the number of ranks
 
 	// Pods, unless nil, says that the program starts its tasks itself. It runs once, in the first pod.
-	Pods    []system.Host
+	Pods []system.Host
+	// Hostnames, unless nil, are the names that the program knows its Pods by. They differ where a spare has taken
+	// the place of a node that was lost earlier in this run.
+	Hostnames []string
+
 	Command []string // that program, which follows Args
 	Name    string   // of its job, for lam jobs
 	Script  bool     // the program is the batch script

@@ -29,6 +29,9 @@ func (n *Engine) describe(ctx context.Context, s *job.Spec, a carry.Around) (err
 	for _, h := range n.Pods {
 		s.Hostnames, s.Hosts = append(s.Hostnames, h.Name), append(s.Hosts, job.HostSlots{Node: job.NodeID(h.Name), Slots: h.Slots})
 	}
+	if n.Hostnames != nil {
+		s.Hostnames = n.Hostnames
+	}
 	s.Env, err = n.Allocation.View(n.Pods).Apply(s.Env, (&ledger.Step{Dir: a.Step}).ScriptDir())
 	if n.Script {
 		s.Script = &job.Script{Input: PathOf(a.Stdio[0]), JoinOutput: sameFile(a.Stdio[1], a.Stdio[2])}

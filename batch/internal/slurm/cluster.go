@@ -53,7 +53,7 @@ func (n *OnNodes) adoptPlacement(ctx context.Context) {
 		all = append(all, system.Host{Name: h.Host, Slots: h.Slots})
 	}
 	if n.view != nil {
-		n.Pods = all[:len(n.view.nodes)]
+		n.Pods, n.Hostnames = all[:len(n.view.nodes)], n.view.nodes
 	}
 	launch, _ := n.Allocation.Launch(ctx, all) // it only puts words together
 	n.SetHosts(n.Env.Get("SLURM_JOB_ID"), all, n.placed.spares, launch)
