@@ -50,7 +50,11 @@ func (j *plainJob) addReason(ctx context.Context, id system.Identity, s selftest
 		return s
 	}
 	s.Why = ""
-	text, _ := known.NewClient(j.getenv).Control(ctx, "show", "job", id.Number) // then it just waits
+	client := known.NewClient(j.getenv)
+	if client.DefaultCluster(ctx) != id.Cluster { // here, its number may be that of another job
+		return s
+	}
+	text, _ := client.Control(ctx, "show", "job", id.Number) // then it just waits
 	if m := reasonField.FindStringSubmatch(text); m != nil && m[1] != "None" {
 		s.Why, s.Barred = m[1], lastingReason.MatchString(m[1])
 		s.Ended = s.Barred

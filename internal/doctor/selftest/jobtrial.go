@@ -165,7 +165,10 @@ func (t *jobTrial) disturb(ctx context.Context, j ProtectedJob, losesNode bool, 
 	if err := inTime(ctx, func(ctx context.Context) (err error) { o.checkpoint, err = j.Checkpoint(ctx); return err }); err != nil {
 		return err
 	}
-	if err := cmp.Or(t.release(1), t.awaitStep(ctx, 2)); err != nil {
+	if err := t.release(1); err != nil {
+		return err
+	}
+	if err := t.awaitStep(ctx, 2); err != nil {
 		return err
 	}
 	if losesNode {
@@ -187,7 +190,10 @@ func (t *jobTrial) disturb(ctx context.Context, j ProtectedJob, losesNode bool, 
 	}
 	o.stage, o.requeue = stageEnd, took()
 	t.tell("has resumed, and times its messages")
-	return cmp.Or(t.release(3), t.awaitEnd(ctx))
+	if err := t.release(3); err != nil {
+		return err
+	}
+	return t.awaitEnd(ctx)
 }
 
 // requeue returns when the next run has done step 3.
