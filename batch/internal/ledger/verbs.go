@@ -75,7 +75,7 @@ func (o Order) Await(ctx context.Context) (control.Checkpointed, error) {
 	defer os.Remove(o.path(replyWord))
 	defer os.Remove(o.path(string(o.Verb)))
 	for {
-		runs, err := statefile.IsLocked(filepath.Join(o.dir, "lock"))
+		runs, err := o.hasProgram()
 		if err != nil && !missing(o.dir) {
 			return control.Checkpointed{}, err
 		}
@@ -101,6 +101,16 @@ func (o Order) Await(ctx context.Context) (control.Checkpointed, error) {
 			return control.Checkpointed{}, err
 		}
 	}
+}
+
+// hasProgram reports whether the step's program runs, or still removes the step. The step's lock may be the first
+// file to go, but Step.Forget holds the lock of the job until the whole step is gone.
+func (o Order) hasProgram() (bool, error) {
+	lock := filepath.Join(o.dir, "lock")
+	if runs, err := statefile.IsLocked(lock); runs || err != nil || !missing(lock) {
+		return runs, err
+	}
+	return statefile.IsLocked(filepath.Join(filepath.Dir(o.dir), "lock"))
 }
 
 // readReply returns nil if there is no reply yet.
