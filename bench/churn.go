@@ -16,6 +16,15 @@ import (
 	"github.com/lampause/lampause/lamd/local"
 )
 
+// networkOf returns the network of a lam program's local clusters. Today's has the hosts' network, which a user's
+// job gets on real hosts. Earlier releases keep macvlan, their fastest.
+func (s *speed) networkOf(lam string) string {
+	if lam == s.Lam {
+		return job.NetworkHost
+	}
+	return ""
+}
+
 // onCluster makes a turn of what is done on a new cluster of two nodes and a spare. It has today's
 // programs and one slot a node, unless o says otherwise. Jobs have the empty directory work.
 func (s *speed) onCluster(o BootOptions, do func(ctx context.Context, c *Cluster, work string) error) turn {
@@ -24,7 +33,8 @@ func (s *speed) onCluster(o BootOptions, do func(ctx context.Context, c *Cluster
 		if err := os.Mkdir(work, 0o700); err != nil {
 			return err
 		}
-		c, err := Boot(ctx, BootOptions{Lam: cmp.Or(o.Lam, s.Lam), Dir: dir, Nodes: 2, Spares: 1, Slots: max(1, o.Slots), Network: o.Network})
+		lam := cmp.Or(o.Lam, s.Lam)
+		c, err := Boot(ctx, BootOptions{Lam: lam, Dir: dir, Nodes: 2, Spares: 1, Slots: max(1, o.Slots), Network: cmp.Or(o.Network, s.networkOf(lam))})
 		if err != nil {
 			return err
 		}
@@ -39,7 +49,7 @@ type load struct {
 	flags       []string // of lam run
 
 	lam     string // "": today's
-	network string // of the cluster; "": its default
+	network string // of the cluster; "": see networkOf
 	program string // "": churn
 }
 

@@ -13,15 +13,14 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/job"
 )
 
 // costParts run in this order. The part "cost" is all of them.
 const costParts = "cost-meter cost-node cost-cluster cost-few cost-idle cost-growth cost-rivals cost-move"
 
-// wholeJobPart runs only if it is named.
-const wholeJobPart = "cost-job"
-
-// Targets of costParts and wholeJobPart. The first three are ratios to SwitchRelease.
+// Targets of costParts. The first three are ratios to SwitchRelease.
 const (
 	nodeLossBar    = 0.5
 	clusterLossBar = 0.65
@@ -31,7 +30,6 @@ const (
 	daemonCopies                = 0.15 // the daemons' own memory, beside the copies of two ranks of 500 MB
 	idleReadMB                  = 40.0
 	leastEstimate, mostEstimate = 0.7, 1.5
-	wholeJobBar                 = 1.02
 	wakeUpsBar                  = 150.0 // a second
 )
 
@@ -42,7 +40,7 @@ const laterOnNode, laterInCluster = 2, 3
 // fewPercent is the share of memory that changes in a job that changes little.
 const fewPercent = 5
 
-// costPart measures costParts and wholeJobPart.
+// costPart measures costParts.
 type costPart struct{ s *speed }
 
 func (p costPart) job(mb, percent int) stepJob { return stepJob{p.s.path(step), mb, percent} }
@@ -71,7 +69,7 @@ func (p costPart) onNode(ctx context.Context, j stepJob, checkpoints int) (costs
 // onNodes has no spare, which SwitchRelease would keep warm. Each node holds the other's replica.
 func (p costPart) onNodes(ctx context.Context, j stepJob) (costs, error) {
 	return p.withRelease(ctx, func(lam string, f findings) turn {
-		return j.inCluster(stepCluster{lam: lam}, func(ctx context.Context, m *metered, _ *Cluster) error {
+		return j.inCluster(stepCluster{lam: lam, network: p.s.networkOf(lam)}, func(ctx context.Context, m *metered, _ *Cluster) error {
 			return later(laterInCluster, f)(ctx, m)
 		})
 	})
@@ -164,7 +162,7 @@ func (p costPart) cluster(ctx context.Context, mb int) error {
 	}
 	c.rewriting(fmt.Sprintf("in a cluster, 2 x %d MB", mb), clusterLossBar)
 	c, err = p.withRelease(ctx, func(lam string, f findings) turn {
-		return j.inCluster(stepCluster{lam: lam, flags: []string{"--ckpt-interval", "off"}}, func(ctx context.Context, m *metered, _ *Cluster) error {
+		return j.inCluster(stepCluster{lam: lam, network: p.s.networkOf(lam), flags: []string{"--ckpt-interval", "off"}}, func(ctx context.Context, m *metered, _ *Cluster) error {
 			// SwitchRelease makes its copy a second after MPI_Init.
 			r, err := m.measure(ctx, func(ctx context.Context) error { return m.rest(ctx, 2*time.Second) })
 			if err != nil {
@@ -223,7 +221,7 @@ func (p costPart) idle(ctx context.Context, _ int) error {
 	}
 	j := stepJob{program: filepath.Join(dir, step), mb: idleRankMB}
 	c, err := p.withRelease(ctx, func(lam string, f findings) turn {
-		return j.inCluster(stepCluster{lam: lam, spares: 1}, func(ctx context.Context, m *metered, _ *Cluster) error {
+		return j.inCluster(stepCluster{lam: lam, network: p.s.networkOf(lam), spares: 1}, func(ctx context.Context, m *metered, _ *Cluster) error {
 			readings, err := m.checkpoints(ctx, laterInCluster)
 			if err != nil {
 				return err
@@ -281,9 +279,11 @@ func (p costPart) rivals(ctx context.Context, mb int) error {
 	if err := s.inTurns(ctx, turns...); err != nil {
 		return err
 	}
-	s.add(fmt.Sprintf("work lost by two threads of %d MB each", mb), "s", ours[lostWork], meterNote(ours))
-	for _, c := range rivals() {
-		s.rival(c.name, ours[lostWork], theirs[c.name][lostWork], 0, meterNote(theirs[c.name]))
+	for _, row := range []struct{ title, finding string }{{"work lost by", lostWork}, {"stall of", longestStep}} {
+		s.add(fmt.Sprintf("%s two threads of %d MB each", row.title, mb), "s", ours[row.finding], meterNote(ours))
+		for _, c := range rivals() {
+			s.rival(c.name, ours[row.finding], theirs[c.name][row.finding], 0, meterNote(theirs[c.name]))
+		}
 	}
 	return nil
 }
@@ -291,7 +291,7 @@ func (p costPart) rivals(ctx context.Context, mb int) error {
 // move drains a node of a job that has a checkpoint and a warm spare.
 func (p costPart) move(ctx context.Context, mb int) error {
 	drained := func(percent int, f findings) turn {
-		return p.job(mb, percent).inCluster(stepCluster{lam: p.s.Lam, spares: 1, warm: true, flags: []string{"--ckpt-interval", "off"}},
+		return p.job(mb, percent).inCluster(stepCluster{lam: p.s.Lam, network: job.NetworkHost, spares: 1, warm: true, flags: []string{"--ckpt-interval", "off"}},
 			func(ctx context.Context, m *metered, c *Cluster) error {
 				if _, err := m.measure(ctx, m.checkpoint); err != nil {
 					return err
@@ -315,41 +315,5 @@ func (p costPart) move(ctx context.Context, mb int) error {
 	}
 	p.s.add(fmt.Sprintf("work lost to a move of %d MB, %d %% changing", mb, fewPercent), "s", few[lostWork], meterNote(few))
 	p.s.add(fmt.Sprintf("work lost to a move of %d MB, all changing", mb), "s", all[lostWork], meterNote(all))
-	return nil
-}
-
-// wholeJob watches a job with a spare and default settings. It has one round, unless more are asked for.
-func (p costPart) wholeJob(ctx context.Context, mb int) error {
-	s, f := p.s, findings{}
-	watch := p.job(mb, 100).inCluster(stepCluster{lam: s.Lam, spares: 1}, func(ctx context.Context, m *metered, _ *Cluster) error {
-		began := time.Now()
-		if err := m.rest(ctx, s.CostTime); err != nil {
-			return err
-		}
-		whole := period{began, time.Now()}
-		m.calm = []period{whole} // for the most part
-		a, err := m.account(ctx)
-		if err != nil {
-			return err
-		}
-		if err := m.conclude(ctx, f, reading{period: whole}); err != nil {
-			return err
-		}
-		took, lost := whole.to.Sub(whole.from).Seconds(), f[lostWork].Values
-		f.add("slowdown", took/(took-lost[len(lost)-1]))
-		f.add("checkpoints", float64(a.epoch))
-		return nil
-	})
-	for range s.wholeJobs {
-		if err := s.take(ctx, watch); err != nil {
-			return err
-		}
-	}
-	title := fmt.Sprintf("slowdown of a cluster job of 2 x %d MB over %v", mb, s.CostTime)
-	if f["checkpoints"].Min == 0 {
-		s.add(title, "", f["slowdown"], "no verdict: the job had no checkpoint")
-		return nil
-	}
-	s.judge(title, "", f["slowdown"], wholeJobBar, fmt.Sprintf("<= %g", wholeJobBar), fmt.Sprintf("%g checkpoints; %s", f["checkpoints"].Median, meterNote(f)))
 	return nil
 }

@@ -25,7 +25,7 @@ const fullParts = "inplace srun wide idle crowd huge serial"
 const LAMMPSPart = "lammps"
 
 // namedParts run only if they are named.
-const namedParts = "resumed " + wholeJobPart + " " + LAMMPSPart
+const namedParts = "resumed " + defaultPart + " " + wholeJobPart + " " + LAMMPSPart
 
 const sizedParts = SpeedParts + " " + fullParts + " " + networkParts + " " + costParts + " " + namedParts
 

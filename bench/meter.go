@@ -307,6 +307,11 @@ func (m *metered) conclude(ctx context.Context, f findings, readings ...reading)
 	if err != nil {
 		return err
 	}
+	return m.addFigures(f, all, readings...)
+}
+
+// addFigures is conclude for a job that has ended with these ticks.
+func (m *metered) addFigures(f findings, all ticks, readings ...reading) error {
 	figures, err := m.evaluate(all, readings...)
 	for name, s := range figures {
 		f.add(name, s.Median)

@@ -219,18 +219,18 @@ func TestCostParts(t *testing.T) {
 	if err := progtest.Programs(t.Context(), "..", bin); err != nil {
 		t.Fatal(err)
 	}
-	parts, want := "cost-node cost-job", 2
+	parts, want := "cost-node", 1
 	if tier.Turn(t, "the other parts of cost") {
-		parts, want = "cost-meter cost-node cost-cluster cost-move cost-job", 9
+		parts, want = "cost-meter cost-node cost-cluster cost-move", 8
 	}
-	s := &Suite{Lam: filepath.Join(bin, "lam"), Rounds: 1, CostMB: 20, CostTime: time.Second, Parts: strings.Fields(parts)}
+	s := &Suite{Lam: filepath.Join(bin, "lam"), Rounds: 1, CostMB: 20, Parts: strings.Fields(parts)}
 	r, err := s.Run(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	measured := 0
 	for _, row := range r.Rows() {
-		if (strings.HasPrefix(row.Name, "work lost") || strings.HasPrefix(row.Name, "slowdown")) && row.Sample.N == 1 {
+		if strings.HasPrefix(row.Name, "work lost") && row.Sample.N == 1 {
 			measured++
 		}
 	}

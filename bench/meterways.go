@@ -42,16 +42,22 @@ func (m *metered) follow(ctx context.Context, r *Run, do onMeter) error {
 		r.Stop()
 	}()
 	m.roots, m.ended, m.outcome = append(m.roots, r.cmd.Process.Pid), r.ended, r.Wait
-	if err := m.until(ctx, func() bool { return len(parseTicks(r.out.String())) > 0 }); err != nil {
+	if err := m.awaitMemory(ctx, r.out.String); err != nil {
+		return err
+	}
+	return do(ctx, m)
+}
+
+// awaitMemory waits until the job has its memory, which its output tells, and is quiet.
+func (m *metered) awaitMemory(ctx context.Context, output func() string) error {
+	if err := m.until(ctx, func() bool { return len(parseTicks(output())) > 0 }); err != nil {
 		return err
 	}
 	if err := m.findRanks(); err != nil {
 		return err
 	}
-	if _, err := m.settle(ctx); err != nil {
-		return err
-	}
-	return do(ctx, m)
+	_, err := m.settle(ctx)
+	return err
 }
 
 // launch is follow for a job on one node, whose command stands after some words.
@@ -90,19 +96,26 @@ func (j stepJob) inBatch(lam string, do onMeter) turn {
 				return slices.ContainsFunc(commitMarks(images), func(mark string) bool { return !slices.Contains(before, mark) })
 			})
 		}
-		var last account
-		m.account = func(ctx context.Context) (account, error) {
-			listed, err := (&Cluster{lam: lam, dir: m.dir}).Lam(ctx, "jobs", "--batch", "--lam-dir", images, "-o", "json")
-			if err != nil {
-				return account{}, err
-			}
-			sum, err := batchAccount(listed)
-			grown := account{sum.epoch, sum.cost - last.cost}
-			last = sum
-			return grown, err
-		}
+		m.account = accountOf(func(ctx context.Context) (string, error) {
+			return (&Cluster{lam: lam, dir: m.dir}).Lam(ctx, "jobs", "--batch", "--lam-dir", images, "-o", "json")
+		})
 		return m.launch(ctx, work, do, lam, "batch")
 	})
+}
+
+// accountOf returns metered.account for a batch job. list prints the JSON of lam jobs.
+func accountOf(list func(context.Context) (string, error)) func(context.Context) (account, error) {
+	var last account
+	return func(ctx context.Context) (account, error) {
+		listed, err := list(ctx)
+		if err != nil {
+			return account{}, err
+		}
+		sum, err := batchAccount(listed)
+		grown := account{sum.epoch, sum.cost - last.cost}
+		last = sum
+		return grown, err
+	}
 }
 
 // commitMarks lists the files below dir that say that an image is committed. Asking lam jobs again and again
@@ -148,16 +161,16 @@ func clusterAccount(shown string) (account, error) {
 
 // stepCluster is a local cluster with a node for each rank.
 type stepCluster struct {
-	lam    string
-	spares int
-	warm   bool     // the spare is kept warm in any case
-	flags  []string // of lam run
+	lam, network string
+	spares       int
+	warm         bool     // the spare is kept warm in any case
+	flags        []string // of lam run
 }
 
 // inCluster runs the job under lam run, on a new cluster. The first of its roots are the nodes, in their order.
 func (j stepJob) inCluster(on stepCluster, do func(context.Context, *metered, *Cluster) error) turn {
 	return j.turn(func(ctx context.Context, m *metered, work string) (err error) {
-		c, err := Boot(ctx, BootOptions{Lam: on.lam, Dir: m.dir, Nodes: stepRanks, Spares: on.spares, Slots: 1})
+		c, err := Boot(ctx, BootOptions{Lam: on.lam, Dir: m.dir, Nodes: stepRanks, Spares: on.spares, Slots: 1, Network: on.network})
 		if err != nil {
 			return err
 		}

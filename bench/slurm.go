@@ -10,10 +10,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -24,7 +22,7 @@ type slurm struct {
 	dir string // its nodes see it
 	env []string
 
-	login []string // see Suite.WithNodes; nil: commands run as this process
+	login []string // see Nodes.Login; nil: commands run as this process
 }
 
 // onSlurm measures with a Slurm, or adds a row that says why it cannot.
@@ -231,79 +229,4 @@ func (j batchJob) finish(ctx context.Context) (float64, error) {
 		return 0, fmt.Errorf("squeue: %q are not a start and an end: %w", times, err)
 	}
 	return end - start, nil
-}
-
-// loopSeconds reads the time of its steps from the output of LAMMPS.
-func loopSeconds(output string) (seconds float64, err error) {
-	_, rest, _ := strings.Cut(output, "Loop time of ")
-	if _, err := fmt.Sscan(rest, &seconds); err != nil || seconds <= 0 {
-		return 0, errors.New("LAMMPS has not printed its loop time")
-	}
-	return seconds, nil
-}
-
-// trialSteps is the length of the run that finds the pace of LAMMPS.
-const trialSteps = 1000
-
-// lammps compares whole jobs of lam sbatch and sbatch, whose results must be equal.
-func (s *speed) lammps(ctx context.Context, _ int) error {
-	const title = "LAMMPS under lam sbatch"
-	lmp, err := exec.LookPath("lmp")
-	mpirun, noMPI := OpenMPI("").launcher(ctx)
-	if err := cmp.Or(err, noMPI); err != nil {
-		s.add(title, "", Sample{}, "skipped: "+oneLine(err))
-		return nil
-	}
-	return s.onSlurm(title, func(at slurm) error {
-		if err := unpack(at.dir); err != nil {
-			return err
-		}
-		options := []string{"sbatch", "--nodes=1", "--ntasks=" + strconv.Itoa(s.Ranks), "--time=" + strconv.Itoa(int(2*s.LAMMPSTime.Minutes())+10)}
-		script := func(steps int) string {
-			return fmt.Sprintf("'%s' -n %d '%s' -in ../../melt.lammps -var steps %d", mpirun, s.Ranks, lmp, steps)
-		}
-		var steps int
-		if err := s.take(ctx, at.submitted(options, script(trialSteps), func(ctx context.Context, j batchJob) error {
-			if _, err := j.finish(ctx); err != nil {
-				return err
-			}
-			took, err := loopSeconds(string(j.output()))
-			if err == nil {
-				steps = 1 + int(trialSteps*s.LAMMPSTime.Seconds()/took)
-			}
-			return err
-		})); err != nil {
-			return err
-		}
-		var first []byte
-		timed := func(sbatch []string, seconds *Sample) turn {
-			return at.submitted(sbatch, script(steps), func(ctx context.Context, j batchJob) error {
-				took, err := j.finish(ctx)
-				if err != nil {
-					return err
-				}
-				seconds.Add(took)
-				atoms, err := os.ReadFile(j.path("work/final.dump"))
-				if first == nil {
-					first = atoms
-				}
-				if err == nil && !bytes.Equal(atoms, first) {
-					err = errors.New("final.dump differs from that of the first run")
-				}
-				return err
-			})
-		}
-		protected, settings := append([]string{s.Lam}, options...), "default settings"
-		if s.LAMMPSInterval > 0 {
-			settings = "--lam-interval=" + s.LAMMPSInterval.String()
-			protected = append(protected, settings)
-		}
-		var ours, plain Sample
-		if err := s.inTurns(ctx, timed(protected, &ours), timed(options, &plain)); err != nil {
-			return err
-		}
-		s.add(title, "s", ours, fmt.Sprintf("%d steps, %s", steps, settings))
-		s.rival("sbatch", ours, plain, lammpsBar, "")
-		return nil
-	})
 }

@@ -86,7 +86,7 @@ func (s *speed) parts() map[string]speedPart {
 		"crowd":     {run: s.crowd, once: true},
 		"huge":      {run: s.huge, once: true, most: 256, memory: 6, disk: 7},
 		"serial":    {run: s.serial, once: true, memory: 3, disk: 3},
-		LAMMPSPart:  {run: s.lammps, once: true},
+		LAMMPSPart:  {run: lammpsPart{s}.run, once: true},
 
 		"cost-meter":   {run: costPart{s}.calibrate, cost: true, memory: 2, disk: 2},
 		"cost-node":    {run: costPart{s}.node, cost: true, memory: 5, disk: 7},
@@ -96,7 +96,8 @@ func (s *speed) parts() map[string]speedPart {
 		"cost-growth":  {run: costPart{s}.growth, memory: 5, disk: 5},
 		"cost-rivals":  {run: costPart{s}.rivals, cost: true, memory: 5, disk: 7},
 		"cost-move":    {run: costPart{s}.move, cost: true, memory: 7, disk: 11},
-		wholeJobPart:   {run: costPart{s}.wholeJob, cost: true, memory: 9, disk: 13},
+		defaultPart:    {run: sbatchPart{s}.disturbances, cost: true, memory: 7, disk: 13},
+		wholeJobPart:   {run: sbatchPart{s}.wholeJob, cost: true, memory: 7, disk: 13},
 	}
 }
 

@@ -6,9 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -16,12 +14,10 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// Pieces of a script. $mpirun and $trips are set before them. The nodes may share cores, so each rank is given its own.
-// A line "= NAME VALUE" is a result.
+// Pieces of a script. $mpirun and $trips are set before them. A line "= NAME VALUE" is a result.
 const (
-	firstStep = `set -e
-export UCX_TLS=tcp,self # the nodes share a kernel
-step() { timeout --foreground 60 $mpirun -n 2 sh -c 'exec taskset -c ${OMPI_COMM_WORLD_RANK:-$PMI_RANK} "$@"' sh "$@" >out; }
+	firstStep = overTCP + `set -e
+step() { timeout --foreground 60 $mpirun -n 2 ` + onOwnCore + ` "$@" >out; }
 timed() { step $trips 1 median; awk -v step=$1 '/bytes:/ { print "=", step "." $1, $3 }' out; }
 timed first
 `
@@ -34,25 +30,14 @@ awk -v ns=$(($(date +%s%N) - began)) '/^Loop time/ { s += $4 } END { print "= lo
 `
 )
 
-func (p networkPart) steps(ctx context.Context, _ int) (err error) {
-	missing := errors.New("no Slurm was given")
-	if p.s.WithNodes != nil {
-		missing = p.s.WithNodes(func(dir string, env, login []string) {
-			at := slurm{dir: dir, env: env, login: login}
-			// The user may be unable to read the programs where they are.
-			if err = errors.Join(os.CopyFS(at.path("programs"), os.DirFS(filepath.Dir(p.s.Lam))), unpack(dir)); err == nil {
-				err = errors.Join(os.Chmod(at.path("melt.lammps"), 0o644), p.compareSteps(ctx, at, MPICH(), false), p.compareSteps(ctx, at, OpenMPI(""), true)) //nolint:gosec // likewise
-			}
-		})
-	}
-	if missing != nil {
-		p.s.add("steps of lam sbatch on two nodes", "", Sample{}, "skipped: "+oneLine(missing))
-	}
-	return err
+func (p networkPart) steps(ctx context.Context, _ int) error {
+	return p.s.onNodes("steps of lam sbatch on two nodes", func(at site) error {
+		return errors.Join(p.compareSteps(ctx, at, MPICH(), false), p.compareSteps(ctx, at, OpenMPI(""), true))
+	})
 }
 
 // compareSteps adds the rows of an MPI library. hasLAMMPS says that lmp, if it is installed, uses that library.
-func (p networkPart) compareSteps(ctx context.Context, at slurm, mpi Library, hasLAMMPS bool) error {
+func (p networkPart) compareSteps(ctx context.Context, at site, mpi Library, hasLAMMPS bool) error {
 	mpirun, err := mpi.launcher(ctx)
 	if err := errors.Join(err, mpi.Build(ctx, at.dir, Trips)); err != nil {
 		return err
@@ -62,7 +47,7 @@ func (p networkPart) compareSteps(ctx context.Context, at slurm, mpi Library, ha
 	if _, err := exec.LookPath("lmp"); err == nil && hasLAMMPS {
 		all += lammpsSteps
 	}
-	ours, plain, unlocked, lam := findings{}, findings{}, findings{}, at.path("programs/"+filepath.Base(p.s.Lam))
+	ours, plain, unlocked, lam := findings{}, findings{}, findings{}, at.lam
 	if err := p.s.inTurns(ctx, at.runSteps(all, ours, lam, "sbatch"), at.runSteps(all, plain, "sbatch"),
 		at.runSteps(first, unlocked, "env", kernel.WithoutEnv+"=so-buf-lock", lam, "sbatch")); err != nil {
 		return err
@@ -89,8 +74,7 @@ func (p networkPart) compareSteps(ctx context.Context, at slurm, mpi Library, ha
 
 // runSteps makes a turn of a job on two nodes, whose results are added to f.
 func (at slurm) runSteps(script string, f findings, sbatch ...string) turn {
-	options := []string{"--nodes=2", "--ntasks-per-node=1", "--cpus-per-task=2", "--time=20"}
-	return at.submitted(slices.Concat(sbatch, options), script+"echo end", func(ctx context.Context, j batchJob) error {
+	return at.submitted(slices.Concat(sbatch, allocation(2, 20*time.Minute)), script+"echo end", func(ctx context.Context, j batchJob) error {
 		// squeue would take a core from the ranks, so it is asked only when the job is over or late.
 		for end := time.Now().Add(time.Minute); !hasWord(string(j.output()), "end") && time.Now().Before(end); {
 			if err := pause(ctx, time.Second/2); err != nil {

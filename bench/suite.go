@@ -42,12 +42,12 @@ type Suite struct {
 	// which its commands find it; or it says why there is none. Without it, parts that need Slurm are skipped.
 	WithSlurm func(do func(dir string, env []string)) error
 
-	// Of the part "hostnet". WithNodes is WithSlurm for two nodes with links of their own. The directory is for the benchmark
-	// alone, and login is the start of a command line that runs the rest as its owner, where jobs are submitted.
-	WithNodes        func(do func(dir string, env, login []string)) error
+	// Of the parts "hostnet", "default" and "cost-job". WithNodes is WithSlurm for nodes with links of their own, which
+	// LAMMPSPart prefers.
+	WithNodes        func(do func(Nodes)) error
 	SwitchReleaseLam string // the lam program of SwitchRelease; "": there is none to compare with
 
-	// Of the parts "cost", which compares with SwitchRelease too, and "cost-job".
+	// Of the parts "cost", which compares with SwitchRelease too, "default" and "cost-job".
 	CostMB   int           // memory of a rank; 0: 500
 	CostTime time.Duration // for which "cost-job" watches its job; 0: 20 minutes
 
@@ -168,7 +168,7 @@ func (s *Suite) runShared(ctx context.Context) (err error) {
 		return err
 	}
 	// One node per rank and a spare: at least three, to agree on a loss.
-	s.cluster, err = Boot(ctx, BootOptions{Lam: s.Lam, Dir: s.dir, Nodes: max(2, s.Ranks), Spares: 1, Slots: 1})
+	s.cluster, err = Boot(ctx, BootOptions{Lam: s.Lam, Dir: s.dir, Nodes: max(2, s.Ranks), Spares: 1, Slots: 1, Network: job.NetworkHost})
 	if err != nil {
 		return err
 	}
@@ -245,7 +245,7 @@ func (s *Suite) complete() error {
 	if s.Rounds < 0 {
 		return fmt.Errorf("bench: %d rounds: at least one is needed", s.Rounds)
 	}
-	if cores < 2 && len(s.wanted("rollback stalls spare move tap steps huge serial "+FabricPart+" "+costParts+" "+wholeJobPart)) > 0 {
+	if cores < 2 && len(s.wanted("rollback stalls spare move tap steps huge serial "+FabricPart+" "+costParts+" "+defaultPart+" "+wholeJobPart)) > 0 {
 		return fmt.Errorf("%w (2 ranks, 1 core)", ErrTooFewCores)
 	}
 	return nil

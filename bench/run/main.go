@@ -32,7 +32,7 @@ func run() int {
 	var kernels, parts, workloads, out, format string
 	flag.StringVar(&s.Lam, "lam", filepath.Join(os.Getenv("LAM_BIN"), "lam"), "the lam program (default: in $LAM_BIN, else bin/lam)")
 	flag.IntVar(&s.Ranks, "ranks", 0, "number of ranks (default: the cores, at most 4)")
-	flag.IntVar(&s.Rounds, "rounds", 0, "repetitions (default: 5, 3 in the parts of speed, full and cost, and 1 in cost-job)")
+	flag.IntVar(&s.Rounds, "rounds", 0, "repetitions (default: 5, 3 in default and the parts of speed, full and cost, and 1 in cost-job)")
 	flag.Func("sizes", "memory of a rank in the parts of speed and full and in cost-growth, a list of `MB` (default 250,2500)", func(list string) error {
 		for _, word := range words(list) {
 			mb, err := strconv.Atoi(word)
@@ -49,7 +49,7 @@ func run() int {
 	flag.IntVar(&s.PerNode, "ppn", 64, "`ranks` a node in the parts wide, widestall and serial; crowd has twice as many")
 	flag.DurationVar(&s.LAMMPSTime, "lammps-time", 20*time.Minute, "length of one run in the part "+bench.LAMMPSPart)
 	flag.DurationVar(&s.LAMMPSInterval, "lammps-interval", 0, "time between the checkpoints of LAMMPS (default: that of lam sbatch)")
-	flag.IntVar(&s.CostMB, "cost-mb", 500, "memory of a rank in the parts of cost and in cost-job, `MB`")
+	flag.IntVar(&s.CostMB, "cost-mb", 500, "memory of a rank in the parts of cost, in default and in cost-job, `MB`")
 	flag.DurationVar(&s.CostTime, "cost-time", 20*time.Minute, "length of the job of the part cost-job")
 	flag.StringVar(&s.SiteMPIs, "ofi-mpi", "", "the `directories` with mpicc and mpiexec for the part ofi, separated by commas; an empty one is the system's Open MPI")
 	flag.StringVar(&workloads, "files-only", "", "the `workloads` of the part files, by the names in its report (default: all)")
@@ -60,7 +60,7 @@ func run() int {
 	flag.StringVar(&parts, "parts", "", "what to measure, of: "+bench.AllParts+" "+bench.FabricPart+" speed, which is "+bench.SpeedParts+
 		"; full, which is durable "+bench.FullParts+"; hostnet, which is steps connects quiet widestall; "+
 		"cost, which is cost-meter cost-node cost-cluster cost-few cost-idle cost-growth cost-rivals cost-move; "+
-		"ofi; cost-job; resumed; "+bench.LAMMPSPart+" (default: all but the last four)")
+		"ofi; default; cost-job; resumed; "+bench.LAMMPSPart+" (default: all but the last five)")
 	flag.StringVar(&format, "o", bench.Table, "what to print: table, md or json")
 	flag.StringVar(&out, "json", "", "write the figures to this file")
 	flag.Parse()

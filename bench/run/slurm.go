@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/internal/check/slurmtest"
 )
 
@@ -30,12 +31,21 @@ func withSlurm(do func(dir string, env []string)) error {
 }
 
 // withNodes is bench.Suite.WithNodes: the site of the tests, which takes root. Its accounting polls as by Slurm's default.
-func withNodes(do func(dir string, env, login []string)) error {
-	return asBenchmark(func(t testing.TB) {
-		c := slurmtest.StartSite(t, 2, "JobAcctGatherFrequency=30")
-		login := c.Command("env")
-		do(c.Dir, append(login.Env, "LAM_STATE_DIR="+c.LocalDisk()), login.Args)
-	})
+func withNodes(do func(bench.Nodes)) error {
+	return asBenchmark(func(t testing.TB) { do(startNodes(t)) })
+}
+
+func startNodes(t testing.TB) bench.Nodes {
+	t.Helper()
+	c := slurmtest.StartSite(t, 3, "JobAcctGatherFrequency=30")
+	login := c.Command("env")
+	return bench.Nodes{
+		Dir: c.Dir, Env: append(login.Env, "LAM_STATE_DIR="+c.LocalDisk()), Login: login.Args, Inits: c.Inits,
+		PowerOff: func() func() {
+			c.PowerOff(c.Nodes[1])
+			return func() { c.PowerOn(c.Nodes[1]) }
+		},
+	}
 }
 
 // asBenchmark runs what needs a testing.TB, and returns why it gave up.

@@ -67,6 +67,14 @@ exit`
 // LocalDisk is a directory that each node has for itself. Unlike its /tmp, it is not in memory.
 func (c *Cluster) LocalDisk() string { return c.top + "/etc/disks" }
 
+// Inits returns the first process of each node.
+func (c *Cluster) Inits() (pids []int) {
+	for _, name := range c.Nodes {
+		pids = append(pids, c.machines[name].pid)
+	}
+	return pids
+}
+
 // boot starts a machine whose only daemon is the command args.
 func (c *Cluster) boot(name string, args ...string) {
 	c.t.Helper()
