@@ -42,7 +42,7 @@ func tables(t *testing.T) (*template.Template, data) {
 		t.Fatalf("the evaluation has %d rounds on %v; want %d whole ones on a quiet machine", d.NAS.Rounds, r.machine, leastRuns)
 	}
 	all, err := template.New("").Option("missingkey=error").Funcs(template.FuncMap{
-		"row": r.row, "apart": r.apart, "stored": r.stored, "figure": figure, "long": long, "target": target, "ranged": ranged, "number": report.Number,
+		"row": r.row, "apart": r.apart, "figure": figure, "long": long, "target": target, "ranged": ranged, "number": report.Number,
 		"summarize": bench.Summarize, "ratios": bench.Ratios,
 		"list": func(items ...any) []any { return items },
 		"mb":   func(bytes int) string { return report.Number(float64(bytes) / 1e6) },

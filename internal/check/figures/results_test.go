@@ -2,7 +2,6 @@ package figures
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io/fs"
 	"slices"
@@ -46,16 +45,6 @@ func (r results) apart(file string) (a Apart, err error) {
 // Row is results.row.
 func (a Apart) Row(title string, parts ...string) (bench.Row, error) {
 	return a.of.row(a.file, title, parts...)
-}
-
-// stored returns the first of some results that exists, or "".
-func (r results) stored(names ...string) string {
-	for _, name := range names {
-		if _, err := fs.Stat(r.dir, name+".json"); !errors.Is(err, fs.ErrNotExist) {
-			return name
-		}
-	}
-	return ""
 }
 
 // rows returns the only row whose name begins with title, and those indented below it.
@@ -116,8 +105,7 @@ func figure(row bench.Row) (string, error) {
 	return text, err
 }
 
-// long is figure for the slowdown of a job that is its own reference and has many checkpoints. A single run of
-// it is published as such.
+// long is figure for the slowdown of a long job on the meter. A single run of it is published as such.
 func long(row bench.Row) (string, error) {
 	if row.Sample.N != 1 {
 		return figure(row)
@@ -138,15 +126,6 @@ func TestLong(t *testing.T) {
 	} {
 		if got, err := long(row); got != want || (err != nil) != (want == "") {
 			t.Errorf("got %q, %v; want %q", got, err, want)
-		}
-	}
-}
-
-func TestStored(t *testing.T) {
-	r := results{dir: fstest.MapFS{"part.json": {}, "all.json": {}}}
-	for names, want := range map[string]string{"part all": "part", "other all": "all", "other": ""} {
-		if got := r.stored(strings.Fields(names)...); got != want {
-			t.Errorf("of %s: %q, want %q", names, got, want)
 		}
 	}
 }
