@@ -18,8 +18,8 @@ import (
 
 // networkOf returns the network of a lam program's local clusters. Today's has the hosts' network, which a user's
 // job gets on real hosts. Earlier releases keep macvlan, their fastest.
-func (s *speed) networkOf(lam string) string {
-	if lam == s.Lam {
+func networkOf(lam, today string) string {
+	if lam == today {
 		return job.NetworkHost
 	}
 	return ""
@@ -34,7 +34,7 @@ func (s *speed) onCluster(o BootOptions, do func(ctx context.Context, c *Cluster
 			return err
 		}
 		lam := cmp.Or(o.Lam, s.Lam)
-		c, err := Boot(ctx, BootOptions{Lam: lam, Dir: dir, Nodes: 2, Spares: 1, Slots: max(1, o.Slots), Network: cmp.Or(o.Network, s.networkOf(lam))})
+		c, err := Boot(ctx, BootOptions{Lam: lam, Dir: dir, Nodes: 2, Spares: 1, Slots: max(1, o.Slots), Network: cmp.Or(o.Network, networkOf(lam, s.Lam))})
 		if err != nil {
 			return err
 		}

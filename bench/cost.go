@@ -69,7 +69,7 @@ func (p costPart) onNode(ctx context.Context, j stepJob, checkpoints int) (costs
 // onNodes has no spare, which SwitchRelease would keep warm. Each node holds the other's replica.
 func (p costPart) onNodes(ctx context.Context, j stepJob) (costs, error) {
 	return p.withRelease(ctx, func(lam string, f findings) turn {
-		return j.inCluster(stepCluster{lam: lam, network: p.s.networkOf(lam)}, func(ctx context.Context, m *metered, _ *Cluster) error {
+		return j.inCluster(stepCluster{lam: lam, network: networkOf(lam, p.s.Lam)}, func(ctx context.Context, m *metered, _ *Cluster) error {
 			return later(laterInCluster, f)(ctx, m)
 		})
 	})
@@ -162,7 +162,7 @@ func (p costPart) cluster(ctx context.Context, mb int) error {
 	}
 	c.rewriting(fmt.Sprintf("in a cluster, 2 x %d MB", mb), clusterLossBar)
 	c, err = p.withRelease(ctx, func(lam string, f findings) turn {
-		return j.inCluster(stepCluster{lam: lam, network: p.s.networkOf(lam), flags: []string{"--ckpt-interval", "off"}}, func(ctx context.Context, m *metered, _ *Cluster) error {
+		return j.inCluster(stepCluster{lam: lam, network: networkOf(lam, p.s.Lam), flags: []string{"--ckpt-interval", "off"}}, func(ctx context.Context, m *metered, _ *Cluster) error {
 			// SwitchRelease makes its copy a second after MPI_Init.
 			r, err := m.measure(ctx, func(ctx context.Context) error { return m.rest(ctx, 2*time.Second) })
 			if err != nil {
@@ -221,7 +221,7 @@ func (p costPart) idle(ctx context.Context, _ int) error {
 	}
 	j := stepJob{program: filepath.Join(dir, step), mb: idleRankMB}
 	c, err := p.withRelease(ctx, func(lam string, f findings) turn {
-		return j.inCluster(stepCluster{lam: lam, network: p.s.networkOf(lam), spares: 1}, func(ctx context.Context, m *metered, _ *Cluster) error {
+		return j.inCluster(stepCluster{lam: lam, network: networkOf(lam, p.s.Lam), spares: 1}, func(ctx context.Context, m *metered, _ *Cluster) error {
 			readings, err := m.checkpoints(ctx, laterInCluster)
 			if err != nil {
 				return err

@@ -20,7 +20,6 @@ func TestKillAwaitsTheRemoval(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer s.Close()
 	o, err := (&Stored{Dir: s.Dir}).Post(VerbKill)
 	if err := errors.Join(err, s.Save()); err != nil {
 		t.Fatal(err)
@@ -39,7 +38,7 @@ func TestKillAwaitsTheRemoval(t *testing.T) {
 	if _, err := o.Await(cancelled); err == nil || errors.Is(err, context.Canceled) {
 		t.Errorf("after a removal that was cut short: %v, want a failure", err)
 	}
-	if err := s.Forget(t.Context()); err != nil {
+	if err := errors.Join(s.Forget(t.Context()), s.Close()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := o.Await(cancelled); err != nil {
