@@ -172,13 +172,14 @@ func (p sbatchPart) disturbances(ctx context.Context, mb int) error {
 }
 
 // meanStep lets the job run for a while, ends it, and returns the milliseconds that a step has taken on average.
-func (b *submittedSteps) meanStep(ctx context.Context, d time.Duration) (float64, error) {
+// It calls last just before the end.
+func (b *submittedSteps) meanStep(ctx context.Context, d time.Duration, last func() error) (float64, error) {
 	began := time.Now()
 	if err := b.rest(ctx, d); err != nil {
 		return 0, err
 	}
 	whole := period{began, time.Now()}
-	if err := b.rest(ctx, paceWindow); err != nil {
+	if err := errors.Join(b.rest(ctx, paceWindow), last()); err != nil {
 		return 0, err
 	}
 	all, err := b.finish(ctx)
@@ -197,20 +198,30 @@ func (p sbatchPart) wholeJob(ctx context.Context, mb int) error {
 	s, title := p.s, fmt.Sprintf("a step of 2 x %d MB under lam sbatch, over %v", mb, p.s.CostTime)
 	return s.onNodes(title, func(at site) error {
 		var ours, plain Sample
-		watch := func(ms *Sample, d time.Duration, sbatch ...string) turn {
-			return p.submit(at, mb, 2, sbatch, func(ctx context.Context, b *submittedSteps) error {
-				mean, err := b.meanStep(ctx, d)
-				ms.Add(mean)
+		bar, note := wholeJobBar, ""
+		reference := p.submit(at, mb, 2, []string{"sbatch"}, func(ctx context.Context, b *submittedSteps) error {
+			mean, err := b.meanStep(ctx, s.CostTime/10, func() error { return nil })
+			plain.Add(mean)
+			return err
+		})
+		protected := p.submit(at, mb, 2, []string{at.lam, "sbatch"}, func(ctx context.Context, b *submittedSteps) error {
+			mean, err := b.meanStep(ctx, s.CostTime, func() error {
+				a, err := b.account(ctx)
+				if a.epoch == 0 {
+					bar, note = 0, "no verdict: the job had no checkpoint"
+				}
 				return err
 			})
-		}
+			ours.Add(mean)
+			return err
+		})
 		err := Build(ctx, at.dir, step)
 		for round := 0; round < s.wholeJobs && err == nil; round++ {
-			err = errors.Join(s.take(ctx, watch(&plain, s.CostTime/10, "sbatch")), s.take(ctx, watch(&ours, s.CostTime, at.lam, "sbatch")))
+			err = errors.Join(s.take(ctx, reference), s.take(ctx, protected))
 		}
 		if err == nil {
-			s.add(title, "ms", ours, "")
-			s.rivalIn("ms", "sbatch", ours, plain, wholeJobBar, "")
+			s.add(title, "ms", ours, note)
+			s.rivalIn("ms", "sbatch", ours, plain, bar, "")
 		}
 		return err
 	})

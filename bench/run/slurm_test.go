@@ -30,7 +30,11 @@ func TestPartsUnderSbatch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if rows := r.Rows(); len(rows) != 9 || slices.ContainsFunc(rows, func(row bench.Row) bool { return row.Sample.N != 1 }) {
-		t.Errorf("want nine figures of one run: %+v", rows)
+	rows := r.Rows()
+	if len(rows) != 9 || slices.ContainsFunc(rows, func(row bench.Row) bool { return row.Sample.N != 1 }) {
+		t.Fatalf("want nine figures of one run: %+v", rows)
+	}
+	if ratio := rows[8]; ratio.Verdict != "" {
+		t.Errorf("a job without a checkpoint has a verdict: %+v", ratio)
 	}
 }
