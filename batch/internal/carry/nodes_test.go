@@ -15,11 +15,12 @@ import (
 // Jobs have all cores of their nodes, as these have the same ones: with one each, ranks that poll
 // would wait for each other.
 
-// when makes the file ready as soon as what `lam job` says of a program matches.
+// when makes the file ready as soon as a program has a checkpoint. Without --lam-dir, the number 1 would name
+// Slurm's first job, which belongs to another story, until the program's cluster is up.
 const when = `#!/bin/bash
 #SBATCH --nodes=3 --ntasks-per-node=1 --exclusive --no-kill --mem=1000
 export BALLAST=100 LAM_CKPT_INTERVAL=500ms
-until LAM_RUNTIME_DIR=/tmp/lam-$UID-$SLURM_JOB_ID lam job 1 -o json 2>/dev/null | grep -q '"epoch": *[1-9]'; do sleep 0.1; done && touch ready &
+until LAM_RUNTIME_DIR=/tmp/lam-$UID-$SLURM_JOB_ID lam job 1 --lam-dir=none -o json 2>/dev/null | grep -q '"epoch": *[1-9]'; do sleep 0.1; done && touch ready &
 `
 
 // protected starts a program with a spare and returns its job when it has a checkpoint.
@@ -116,7 +117,7 @@ const newer = `#!/bin/bash
 epoch() { lam job "$@" -o json 2>/dev/null | grep -o '"epoch": *[0-9]*' | grep -o '[0-9]*$' | sort -n | tail -n 1; }
 until stored=$(epoch); [ "${stored:-0}" -gt 0 ]; do sleep 0.1; done &&
 	export LAM_RUNTIME_DIR=/tmp/lam-$UID-$SLURM_JOB_ID &&
-	until now=$(epoch 1); [ "${now:-0}" -gt "$stored" ]; do sleep 0.1; done &&
+	until now=$(epoch 1 --lam-dir=none); [ "${now:-0}" -gt "$stored" ]; do sleep 0.1; done &&
 	[ ! -e newer ] && echo $stored > newer &
 export LAM_CKPT_INTERVAL=500ms
 lam srun --lam-interval=5s turn 300 200000

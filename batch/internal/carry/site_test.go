@@ -59,7 +59,7 @@ func undisturbed(t *testing.T, c *slurmtest.Cluster, dir, ranks string, program 
 // share one of them and two ranks compute together; all are preempted on the way, one where the site
 // has preempted jobs cancelled.
 func crossesLimits(t *testing.T, c *slurmtest.Cluster) {
-	long := c.Submit("#!/bin/bash\necho begin\nlam srun --lam-margin=42s count.sh 300 0.1\necho end $?\n",
+	long := c.Submit("#!/bin/bash\necho begin\nHURRY=hurry lam srun --lam-margin=42s count.sh 3000 0.1\necho end $?\n",
 		"--partition=short", "--time=1", "--output=long")
 	count := tier.Pick(20, 5)
 	tasks := c.Submit("#!/bin/bash\nlam srun count.sh $((100 + SLURM_ARRAY_TASK_ID)) 0.1 >tasks.$SLURM_ARRAY_TASK_ID\n",
@@ -86,25 +86,15 @@ for i in 31 41; do lam srun count.sh $i 0.1 > beside.$i & done; wait # Slurm run
 	}
 	urgent := c.Submit("#!/bin/sh\n", "--partition=urgent", "--exclusive", "--nodes=5")
 	c.Await(urgent, limit, "COMPLETED")
-	nodes := map[string]bool{}
-	for run := 1; ; run++ {
-		job := c.Await(long, limit, "RUNNING", "COMPLETED")
-		nodes[job["BatchHost"]] = true
-		t.Logf("run %d on %s: %s", run, job["BatchHost"], job["JobState"])
-		if job["JobState"] == "COMPLETED" {
-			if run < 3 {
-				t.Errorf("the program ended after %d runs", run)
-			}
-			break
-		}
-		if c.Await(long, limit, "PENDING", "COMPLETED")["JobState"] == "PENDING" {
-			c.Avoid(long, job["BatchHost"])
-		}
+	before := c.Await(long, limit, "RUNNING")["BatchHost"]
+	c.Await(long, limit, "PENDING") // at its time limit
+	c.Avoid(long, before)
+	if c.Await(long, limit, "RUNNING")["BatchHost"] == before {
+		t.Errorf("it ran on %s only", before)
 	}
-	if len(nodes) < 2 {
-		t.Errorf("it ran on %v only", nodes)
-	}
-	wantOutput(t, filepath.Join(c.Dir, "long"), "begin\n"+counted(t, 300)+"end 3\n")
+	hurry(t, c.Dir)
+	c.Await(long, limit, "COMPLETED")
+	wantOutput(t, filepath.Join(c.Dir, "long"), "begin\n"+counted(t, 3000)+"end 3\n")
 	c.Await(ranks, limit, "COMPLETED")
 	wantOutput(t, filepath.Join(c.Dir, "ranks"), undisturbed(t, c, "", "2", "turn", "100", "0"))
 	c.Await(cancelled, limit, "FAILED")
