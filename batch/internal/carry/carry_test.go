@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -101,6 +102,7 @@ type actor struct {
 	end     chan unix.WaitStatus
 	heard   chan unix.Signal
 	asks    chan struct{}
+	removes atomic.Bool // the step's lock is removed during its next checkpoint, which takes a minute
 }
 
 func (a *actor) Start(context.Context, job.Program, Around) (Program, error) { return a, nil }
@@ -111,6 +113,10 @@ func (a *actor) Restart(context.Context, *image.JobDir, job.Epoch, Around) (Prog
 
 func (a *actor) Checkpoint(ctx context.Context, images *image.JobDir, last bool, h Hooks) (Saved, error) {
 	e, err := images.Next()
+	if err == nil && a.removes.Swap(false) {
+		err = os.Remove(filepath.Join(images.Path(), "lock"))
+		time.Sleep(time.Minute)
+	}
 	if err == nil {
 		err = h.Standing("")
 	}
@@ -178,6 +184,11 @@ func TestEnds(t *testing.T) {
 		left     ledger.State // of the program, for another run; "" when nothing is left
 	}{
 		{name: "its own end", play: func(_ *site, a *actor, _ chan<- os.Signal) { a.end <- exit3 }, status: exit3, left: ledger.StateEnded},
+		{name: "files are removed during a checkpoint", play: func(_ *site, a *actor, _ chan<- os.Signal) {
+			a.removes.Store(true)
+			time.Sleep(time.Hour)
+			a.end <- exit3
+		}, status: exit3, left: ledger.StateEnded},
 		{name: "time limit", play: func(*site, *actor, chan<- os.Signal) {}, err: system.ErrSaved, requeues: 1, left: ledger.StateWaits},
 		{name: "preempted", play: func(s *site, _ *actor, signals chan<- os.Signal) {
 			s.set(func() { s.outlook.Fate, s.outlook.Left = system.Ending, 0 })
@@ -264,7 +275,7 @@ func TestEnds(t *testing.T) {
 				})
 				var said []string
 				status, err := Run(t.Context(), Config{
-					System: s, Engine: a, Dir: filepath.Join(dir, "lam"), Program: job.Program{Argv: []string{"x"}, Env: []string{"TMPDIR=" + temp}},
+					System: s, Engine: a, Dir: filepath.Join(dir, "lam"), Program: job.Program{Argv: []string{"x"}, Dir: temp, Env: []string{"TMPDIR=" + temp}},
 					Stdio: streams.Stdio{null, out, out}, Interval: 10 * time.Minute, Signals: signals, Say: func(text string) { said = append(said, text) },
 				})
 				played.Wait()

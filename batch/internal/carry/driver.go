@@ -113,7 +113,7 @@ func (d *driver) await(ctx context.Context) machine.Event {
 		if d.saver.done == nil && d.saver.repair(ctx) {
 			return machine.Requested{}
 		}
-		return machine.Tick{}
+		return nil // a Tick would say that the run is out of time, if a checkpoint is under way
 	case o := <-d.orders:
 		if o.Verb == ledger.VerbFailNode {
 			d.failing.Go(func() { failNode(ctx, d.program, o) })
