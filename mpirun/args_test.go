@@ -236,6 +236,9 @@ func TestLookUp(t *testing.T) {
 			t.Errorf("%q: exit %d, %v", tt.program, apierror.ExitCode(err), err)
 		}
 	}
+	if got, err := lookUp("sh", dir, ""); got != "/bin/sh" {
+		t.Errorf("without PATH: %q, %v", got, err)
+	}
 }
 
 func TestBuildSpec(t *testing.T) {

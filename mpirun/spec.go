@@ -201,7 +201,7 @@ func lookUp(program, dir, path string) (string, error) {
 		return full, nil
 	}
 	var denied error
-	for _, d := range filepath.SplitList(path) {
+	for _, d := range filepath.SplitList(cmp.Or(path, rankenv.DefaultPath)) {
 		full := filepath.Join(from(dir, d), program)
 		if _, err := os.Stat(full); err != nil {
 			continue // not there, or in a directory that is closed to this user

@@ -85,12 +85,16 @@ func (v vars) launchInPods(l Launcher) {
 		v.setDefault("OMPI_MCA_hwloc_base_binding_policy", "none")
 		v.setDefault("PRTE_MCA_hwloc_default_binding_policy", "none")
 	}
-	if path, ok := v["PATH"]; ok {
+	switch path, ok := v["PATH"]; {
+	case ok:
 		v["PATH"] = l.Bin + ":" + path
-	} else {
-		v["PATH"] = l.Bin
+	case v[ScriptVariable] != "1": // a script keeps its shell's default, as a stand-in covers ssh itself
+		v["PATH"] = l.Bin + ":" + DefaultPath
 	}
 }
+
+// DefaultPath is what execvp(3) searches where PATH is not set.
+const DefaultPath = "/bin:/usr/bin"
 
 // ReplaceAgent gives the launchers in a job of several pods another program in the place of ssh.
 func ReplaceAgent(env map[string]string, agent string) {

@@ -40,6 +40,8 @@ func TestMake(t *testing.T) {
 			launched, "PATH=/bin HYDRA_LAUNCHER_EXTRA_ARGS=-x I_MPI_HYDRA_BOOTSTRAP=slurm",
 			"PATH=/lam:/bin HYDRA_LAUNCHER_EXTRA_ARGS I_MPI_HYDRA_BOOTSTRAP=ssh OMPI_MCA_hwloc_base_binding_policy=none",
 		},
+		{launched, "", "PATH=/lam:/bin:/usr/bin"},
+		{launched, ScriptVariable + "=1", "PATH"},
 		{pod, "", components + "SYSTEM_DEFAULT:/dev/shm/lam:USER_DEFAULT"},
 		{pod, "OMPI_MCA_mca_base_component_path=/a:/b", components + "/a:/dev/shm/lam:/b OMPI_MCA_mca_base_component_path"},
 		{pod, components + "/a:/dev/shm/lam", ""},

@@ -18,7 +18,7 @@ func TestCommandsOfAScript(t *testing.T) {
 	staged := onTwoNodes(story("nodes-staging", staging))
 	staged.Leaves = `/tmp/stage\..*` // on the node of the first run
 	stories := slurmtest.Sample(t, 3, spare, story("steps", ownSteps), story("staging", staging), story("below-batch", mpirunBelowBatch),
-		onTwoNodes(story("nodes-steps", ownSteps)), staged, onTwoNodes(story("module", slurmAsModule)))
+		onTwoNodes(story("nodes-steps", ownSteps)), staged, onTwoNodes(story("module", slurmAsModule)), onTwoNodes(story("no-path", withoutPath)))
 	run(t, slurmtest.StartSite(t, 4, "KillWait=60"), stories...)
 }
 
@@ -77,6 +77,14 @@ func slurmAsModule(s site) {
 	if !strings.HasSuffix(s.raw("out"), "/nowhere\n") {
 		s.t.Error("the script has another PATH")
 	}
+}
+
+// withoutPath has a job that Slurm gives no PATH, so that its shell's default applies.
+func withoutPath(s site) {
+	const text = "#!/bin/bash -e\necho $PATH; srun /bin/true; env | grep -c ^PATH= || true\n"
+	s.Await(s.Submit(text, "--export=NIL", "--output=plain", slurmtest.On(s.Nodes)), limit, "COMPLETED")
+	s.ends(s.submit(text, "--export=NIL"), "COMPLETED")
+	s.want("out", s.raw("plain"))
 }
 
 // mpirunBelowBatch checks that the ranks of lampause's mpirun are in the program's own process tree.
