@@ -292,7 +292,7 @@ func setLimit(ctx context.Context, f *proc.Frozen, th *proc.Thread, l image.Rlim
 		return err
 	}
 	low := unix.Rlimit{Cur: min(l.Cur, has.Max), Max: min(l.Max, has.Max)}
-	return errors.Join(fmt.Errorf("%d, and not %d: %w", low.Cur, l.Cur, err), unix.Prlimit(f.PID, l.Resource, &low, nil))
+	return errors.Join(fmt.Errorf("lowered to %d, the most that is allowed here%.0w", has.Max, err), unix.Prlimit(f.PID, l.Resource, &low, nil))
 }
 
 // LiftLimits raises the soft limits of a seed that bound what its clones can be given: the program may have raised

@@ -74,6 +74,9 @@ func CheckOptions(scheduler system.Scheduler, c script.Command) error {
 	if at := slices.Index(c.Options, "-o"); at >= 0 && slices.Contains(c.Options[at:min(at+2, len(c.Options))], "json") {
 		return errors.New("-o json is an option of lam doctor: give it before --submit")
 	}
+	if slices.ContainsFunc(c.Options, func(word string) bool { return strings.HasPrefix(word, "--wait=") }) { // sbatch's takes no value
+		return errors.New("--wait is an option of lam doctor: give it before --submit")
+	}
 	names := c.Options
 	if scheduler != nil {
 		options, _ := system.SplitOptions(c.Options, scheduler.CountValues)

@@ -47,6 +47,7 @@ func TestCheckOptions(t *testing.T) {
 	}{
 		{system.KindSlurm, "-N 3 -A mine -t 5 --wait-all-nodes=1", ""},
 		{system.KindSlurm, "-N 1 -o json", "doctor"},
+		{system.KindSlurm, "-N 1 --wait=20s", "doctor"},
 		{system.KindSlurm, "-a1-4", "-a"},
 		{system.KindSlurm, "-N 2 --chdir=/x", "--chdir"},
 		{system.KindGridEngine, "-cwd -pe mpi 4 -N -t", ""},

@@ -48,7 +48,7 @@ const (
 	cureCompiler = "load the modules of your MPI and its compiler, or set MPICC to its C compiler"
 	cureLauncher = "set MPIEXEC to the command with which your scripts start an MPI program, such as MPIEXEC='srun --mpi=pmix'"
 	cureOptions  = "after --submit, give the options that your own jobs need here, such as an account or a queue"
-	cureLimits   = "after --submit, ask for a time and for nodes that this queue allows; a run needs about two minutes"
+	cureLimits   = "after --submit, ask for a time and for nodes that this queue allows; the jobs ask for ten minutes, but one is often enough"
 	cureNoise    = "lampause does not speed messages up, so the plain job was probably disturbed; repeat the test on nodes that no other job uses"
 	cureReport   = "-o json before --submit shows all that the job has printed; docs/troubleshooting.md explains the messages of lam"
 )
