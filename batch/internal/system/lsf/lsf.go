@@ -78,25 +78,34 @@ func (Scheduler) Query(ctx context.Context, c *system.Client, id system.Identity
 	if here := identify(ctx, c, "", ""); id.OtherServer(here) {
 		return system.Status{}, system.OtherServerError(id, here.Server)
 	}
-	text, err := ask(ctx, c, "bjobs", "-a", id.Number)
+	status, exited, err := readStatus(ctx, c, id.Number)
+	if !exited {
+		return status, err
+	}
+	text, err := ask(ctx, c, "bjobs", "-l", id.Number)
+	status.MayReturn = strings.Contains(text, ": Exited with exit code") || strings.Contains(text, ": Exited by signal")
+	if err == nil && !status.MayReturn { // the job was killed in the queue, or has just returned to the queue
+		status, _, err = readStatus(ctx, c, id.Number)
+	}
+	return status, err
+}
+
+// readStatus also reports whether the number is of one job in the state EXIT, through which a requeued job passes.
+func readStatus(ctx context.Context, c *system.Client, number string) (_ system.Status, exited bool, _ error) {
+	text, err := ask(ctx, c, "bjobs", "-a", number)
 	if isForgotten(err) {
-		return system.Status{Ended: true, Unknown: true}, nil
+		return system.Status{Ended: true, Unknown: true}, false, nil
 	}
 	rows := stateColumn.FindAllStringSubmatch(text, -1)
 	if err == nil && len(rows) == 0 {
-		err = fmt.Errorf("the output of bjobs -a %s is not understood", id.Number)
+		err = fmt.Errorf("the output of bjobs -a %s is not understood", number)
 	}
 	for _, row := range rows {
 		if row[1] != "DONE" && row[1] != "EXIT" {
-			return system.Status{Running: !system.HasWord("PEND PSUSP WAIT", row[1])}, err
+			return system.Status{Running: !system.HasWord("PEND PSUSP WAIT", row[1])}, false, err
 		}
 	}
-	status := system.Status{Ended: err == nil}
-	if len(rows) == 1 && rows[0][1] == "EXIT" { // a job that was killed in the queue has no exit code
-		text, err = ask(ctx, c, "bjobs", "-l", id.Number)
-		status.MayReturn = strings.Contains(text, ": Exited with exit code") || strings.Contains(text, ": Exited by signal")
-	}
-	return status, err
+	return system.Status{Ended: err == nil}, len(rows) == 1 && rows[0][1] == "EXIT", err
 }
 
 func isForgotten(err error) bool {

@@ -40,6 +40,9 @@ func TestQuery(t *testing.T) {
 		"echo '7 me SSUSP normal'":                                {Running: true},
 		"echo '7 me EXIT normal'; echo '10:13: Exited.'":          {Ended: true},
 		"echo '7 me EXIT q'; echo '10:13: Exited with exit code'": {Ended: true, MayReturn: true},
+
+		// A requeued job returns to the queue between two calls.
+		`[ -e "$0.asked" ] && echo '7 me PEND q' || echo '7 me EXIT q'; : >"$0.asked"`: {},
 	} {
 		if got, err := (Scheduler{}).Query(t.Context(), withBjobs(t, script), system.Identity{Number: "7"}); got != want || err != nil {
 			t.Errorf("%s: %+v, %v", script, got, err)
