@@ -7,14 +7,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/host"
+	"github.com/lampause/lampause/batch/internal/rerun/replay"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/cost"
-	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -175,20 +174,12 @@ func (r *Record) RemoveNotice() {
 		return
 	}
 	for _, path := range []string{r.Notice, filepath.Join(r.Program.Dir, filepath.Base(r.Notice))} {
-		if text, _ := statefile.Read(path, statefile.Large); strings.HasPrefix(string(text), NoticeStart) {
+		if replay.IsNotice(path) {
 			_ = os.Remove(path)
 		}
 	}
 	r.Notice = ""
 }
-
-// The next run may empty the job's output and then end before it calls lam, as with mkdir under set -e. So a notice
-// beside that output says what is unfinished, until the script calls the step again. It is there while the program runs
-// if the script may skip the call after a crash.
-const (
-	NoticeSuffix = ".unfinished"                          // of its name
-	NoticeStart  = "lam: this command has not finished: " // of its text
-)
 
 // FirstShape returns the shape of the run in which the program last started from its beginning.
 func (r *Record) FirstShape() (first system.Shape) {

@@ -108,7 +108,7 @@ func (g *Guard) replayCall() replay.Call {
 		call.Exempt = append(call.Exempt, store)
 	}
 	for _, o := range l.Job.Outputs {
-		call.Exempt = append(call.Exempt, o.Path, o.Path+".lam", filepath.Base(o.Path)+ledger.NoticeSuffix)
+		call.Exempt = append(call.Exempt, o.Path, o.Path+".lam", filepath.Base(o.Path)+replay.NoticeSuffix)
 	}
 	var home []string
 	if g.Home != "" {

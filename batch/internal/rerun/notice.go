@@ -4,7 +4,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/lampause/lampause/batch/internal/ledger"
+	"github.com/lampause/lampause/batch/internal/rerun/replay"
 )
 
 // postNotice writes the notice. Nothing depends on it.
@@ -16,13 +16,13 @@ func (g *Guard) postNotice() {
 	if info, err := os.Stat(j.Outputs[0].Path); err != nil || !info.Mode().IsRegular() {
 		return
 	}
-	f, err := os.OpenFile(j.Outputs[0].Path+ledger.NoticeSuffix, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
+	f, err := os.OpenFile(j.Outputs[0].Path+replay.NoticeSuffix, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil { // a concurrent step was quicker
 		return
 	}
 	defer f.Close()
 	g.Step.Record.Notice = f.Name()
-	_, _ = f.WriteString(ledger.NoticeStart + strings.Join(g.Program.Argv, " ") + `
+	_, _ = f.WriteString(replay.NoticeStart + strings.Join(g.Program.Argv, " ") + `
   This file is removed when that command resumes or ends. If the job has ended instead,
   its results are incomplete: the script started from its first line, and failed or skipped the command.
   Use lam sbatch, which runs each line once, or correct the script` + j.ResumeHint() + "\n")

@@ -151,6 +151,8 @@ func TestStories(t *testing.T) {
 		"table of all jobs":         a + "echo 1 >>table, begin b, echo 2 >>table, suspend b, run, repeat a, echo 1 >>table, begin b, refused table, is table 1 2 1",
 		"crowded":                   "crowded, echo 1 >other, " + a + "cp OUT first, " + b + "run, echo 2 >>other, repeat a, cp OUT first, begin b, is first a, is OUT b, is other 1 2",
 		"crowded and in doubt":      "crowded, " + a + "echo 1 >f, " + b + "run, repeat a, echo 2 >f, begin b, refused f, is f 2, grep -rx 1 ../aside",
+		"notice of another job":     "crowded, " + a + "echo '" + NoticeStart + "x' >f.unfinished, " + b + "run, rm f.unfinished, repeat a, begin b, test ! -e f.unfinished",
+		"named like a notice":       "crowded, " + a + "echo 1 >f.unfinished, " + b + "run, rm f.unfinished, repeat a, begin b, refused f.unfinished",
 		"disk of an earlier node":   "mkdir ../disk; echo old >../disk/OUT; sleep 0.05, " + b + "mv ../work ../gone; mv ../disk ../work, run, begin b, refused OUT",
 		"swept while rewound":       a + "begin b, write b OUT, finish b, run, repeat a, sweep, is OUT a, is OUT.latest-* b",
 		"swept, only a copy":        a + b + "run, echo x >OUT, repeat a, sweep, is OUT.latest-* b",

@@ -84,7 +84,7 @@ func clock(dir string) (int64, error) {
 }
 
 func (h *History) exempt(path string) bool {
-	return job.Exempt(path, h.call.Exempt) || strings.Contains(path, "/.lampause") || strings.Contains(path, "/.nfs")
+	return job.Exempt(path, h.call.Exempt) || strings.Contains(path, "/.lampause") || strings.Contains(path, "/.nfs") || IsNotice(path)
 }
 
 // search returns the user's unrecorded files and directories that have changed since a time, or were moved with
