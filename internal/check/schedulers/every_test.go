@@ -120,12 +120,19 @@ func (j job) awaitEnd() string {
 // lsfReport matches what LSF puts around the output of each run.
 var lsfReport = regexp.MustCompile(`(?s)Sender: LSF System.*?The output \(if any\) follows:\n\n|\n\nPS:\n\nRead file <[^>]*> for stderr output of this job.\n\n`)
 
+// lateSetpgid matches a harmless warning of Open MPI's launcher, which it prints if its child is the first to run.
+var lateSetpgid = regexp.MustCompile(`(?m)^\[\S+\] plm:rsh: Warning: setpgid\(\d+,\d+\) failed in parent with errno=Permission denied\(13\)\n`)
+
 // results returns the files in a directory.
 func (j job) results(dir string) string {
 	j.Helper()
 	var all strings.Builder
 	for name := range strings.FieldsSeq(j.sh("cd " + dir + "; find . -name '.lam*' -prune -o -type f -not -name '*.sh' -not -name '*.p[oe][0-9]*' -print | sort")) {
-		fmt.Fprintf(&all, "== %s\n%s", name, messages.ReplaceAllString(lsfReport.ReplaceAllString(read(dir + "/" + name)[0], ""), ""))
+		text := read(dir + "/" + name)[0]
+		for _, noise := range []*regexp.Regexp{lsfReport, messages, lateSetpgid} {
+			text = noise.ReplaceAllString(text, "")
+		}
+		fmt.Fprintf(&all, "== %s\n%s", name, text)
 	}
 	return all.String()
 }
