@@ -273,11 +273,6 @@ func (k *socket) finishListener() error {
 			return err
 		}
 	}
-	if n := k.want.Options[sockopt.FastOpen]; n > 0 {
-		if err := k.sys.SetSockInt(k.fd(), unix.IPPROTO_TCP, unix.TCP_FASTOPEN, n); err != nil {
-			return err
-		}
-	}
 	if err := k.options().Finish(k.want.SocketOptions); err != nil {
 		return err
 	}

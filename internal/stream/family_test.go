@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"errors"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -55,4 +56,39 @@ func TestIPv6(t *testing.T) {
 			s.expect(s.own(mustAccept(t, l2)), "five")
 		})
 	}
+}
+
+// Open MPI listens at one port with a socket of each family, and binds a socket before it connects. A checkpoint may
+// fall between any two of those calls.
+func TestSocketsThatAreBeingSetUp(t *testing.T) {
+	s := newStage(t)
+	st := s.streams(nil)
+	s.listener()
+	server, err := s.sys.Socket(int(s.ns.file.Fd()), unix.AF_INET6)
+	if err != nil {
+		t.Skipf("no IPv6 here: %v", err)
+	}
+	must(t, unix.SetsockoptInt(s.own(server), unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, 1))
+	must(t, s.sys.Bind(server, &unix.SockaddrInet6{Port: s.port}))
+	client := s.socket()
+	rec, err := s.capture(st)
+	must(t, err)
+	setUp := func(port int) {
+		must(t, s.sys.Listen(server, 5))
+		must(t, s.sys.Bind(client, s.addr(port)))
+		must(t, s.sys.Connect(client, s.addr(s.port)))
+	}
+	setUp(s.port + 1)
+
+	live, err := st.ScanForRestore(t.Context(), s.procs())
+	must(t, err)
+	r, err := st.Restore(t.Context(), rec, live, 1)
+	must(t, err)
+	for _, fd := range []int{server, client} {
+		cookie, err := s.sys.SockCookie(fd)
+		must(t, err)
+		must(t, unix.Dup3(r.File(cookie).FD(), fd, unix.O_CLOEXEC))
+	}
+	must(t, errors.Join(r.Release(t.Context()), r.Close()))
+	setUp(s.port + 2)
 }

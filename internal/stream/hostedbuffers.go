@@ -60,7 +60,7 @@ func (h *Hosted) enter(fd int, virtual, actual flow, sent uint32) (*promotion, e
 // configure gives a connected socket the flags and options of a recorded end, and returns its cookie. known is nil unless
 // the socket is new.
 func (b hostBuffers) configure(fd int, p *promotion, want End, known *sockopt.Known) (uint64, error) {
-	o, values := options(b.sys, fd, unix.AF_INET, false), want.TCP.Options
+	o, values := options(b.sys, fd, unix.AF_INET, stateEstablished), want.TCP.Options
 	o.Known, o.New = known, known != nil
 	err := errors.Join(b.sys.SetFileFlags(fd, want.Flags), o.Write(want.TCP.SocketOptions), o.Finish(want.TCP.SocketOptions),
 		b.limitUnsent(fd, p, values[optNotSent]))

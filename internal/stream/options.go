@@ -9,18 +9,24 @@ import (
 	"github.com/lampause/lampause/internal/stream/sockopt"
 )
 
-// options returns the handle through which the options of a socket are read and
-// set.
-func options(sys *kernel.Sys, fd, family int, listener bool) sockopt.Socket {
+// options returns the handle through which the options of a socket in a TCP state are read and set.
+func options(sys *kernel.Sys, fd, family int, state uint8) sockopt.Socket {
 	kind := sockopt.Conn
-	if listener {
+	switch state {
+	case stateListen:
 		kind = sockopt.Listen
+	case stateClose:
+		kind = sockopt.Unconnected
 	}
 	return sockopt.Socket{Sys: sys, FD: fd, Kind: kind, Family: family}
 }
 
 func (k *socket) options() sockopt.Socket {
-	o := options(k.sys, k.fd(), k.want.Family, k.listens())
+	state := k.want.State
+	if k.connected() { // also a connection that has ended
+		state = stateEstablished
+	}
+	o := options(k.sys, k.fd(), k.want.Family, state)
 	o.Known, o.New = k.known, k.known != nil && k.fresh && !k.tried
 	return o
 }

@@ -127,7 +127,7 @@ func TestPromotedKeepsOptions(t *testing.T) {
 	sys := kernel.New(nil)
 	look := func() (o map[string]int) {
 		ps[0].with(func(fd int) {
-			all, _, err := options(sys, fd, unix.AF_INET, false).Read()
+			all, _, err := options(sys, fd, unix.AF_INET, stateEstablished).Read()
 			must(t, err)
 			o = all.Options
 			o["flags"], err = sys.FileFlags(fd)

@@ -108,7 +108,7 @@ func (s *Streams) Restore(ctx context.Context, rec *Record, live *Set, gen uint6
 			return nil, err
 		}
 		k.known = &known
-		if l := live.byCookie[e.TCP.Cookie]; l != nil && l.reusable(e.TCP) {
+		if l := live.byCookie[e.TCP.Cookie]; l != nil && l.reusable(k) {
 			k.keep(l)
 		}
 	}
@@ -200,10 +200,13 @@ func (k *socket) made(next func() error) error {
 
 func (k *socket) listens() bool { return k.want.State == stateListen }
 
-// reusable reports whether a live socket can be put back to want. A listener always stays a
-// listener, a connection never becomes one, and a socket cannot leave the hosts' network.
-func (e *end) reusable(want *image.TCPEnd) bool {
-	return e.promoted == nil && (e.tcp.State == stateListen) == (want.State == stateListen) && e.tcp.Family == want.Family
+// reusable reports whether a live socket can be put back to the state of k. A listener always stays a listener, a
+// connection never becomes one, bind(2) cannot be undone, and a socket cannot leave the hosts' network.
+func (e *end) reusable(k *socket) bool {
+	if !k.connected() && !k.listens() {
+		return e.promoted == nil && k.suits(e)
+	}
+	return e.promoted == nil && (e.tcp.State == stateListen) == k.listens() && e.tcp.Family == k.want.Family
 }
 
 func (k *socket) parse() (err error) {

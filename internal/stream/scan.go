@@ -297,7 +297,7 @@ func (e *end) describe() (err error) {
 }
 
 func (e *end) describeOptions(known *sockopt.Known) (err error) {
-	o := options(e.sys, e.fd(), e.tcp.Family, e.tcp.State == stateListen)
+	o := options(e.sys, e.fd(), e.tcp.Family, e.tcp.State)
 	if e.flags, err = e.sys.FileFlags(e.fd()); err != nil {
 		return err
 	}

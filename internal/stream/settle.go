@@ -194,7 +194,7 @@ func (m *move) adopt(fd int) error {
 	if family, err := m.sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN); err != nil || family != unix.AF_INET {
 		return errors.Join(err, unix.EAFNOSUPPORT)
 	}
-	o, room := options(m.sys, fd, unix.AF_INET, false), m.room()
+	o, room := options(m.sys, fd, unix.AF_INET, stateEstablished), m.room()
 	want := m.tcp.SocketOptions
 	want.Options = maps.Clone(want.Options)
 	ours := keptAlive(want.Options)

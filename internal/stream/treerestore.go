@@ -278,11 +278,6 @@ func (k *socket) finishTree() error {
 		if err := k.sys.Listen(k.fd(), k.want.Backlog); err != nil { // sets the backlog only
 			return err
 		}
-		if n := k.want.Options[sockopt.FastOpen]; n > 0 {
-			if err := k.sys.SetSockInt(k.fd(), unix.IPPROTO_TCP, unix.TCP_FASTOPEN, n); err != nil {
-				return err
-			}
-		}
 	}
 	if reuse, ok := k.want.Options[sockopt.ReuseAddr]; ok {
 		if err := k.sys.SetSockInt(k.fd(), unix.SOL_SOCKET, unix.SO_REUSEADDR, reuse); err != nil {

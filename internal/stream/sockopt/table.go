@@ -12,17 +12,19 @@ type Kind uint8
 
 // Kinds of sockets.
 const (
-	Conn   Kind = 1 << iota // TCP connections, and TCP sockets that are not connected
-	Listen                  // TCP listeners
+	Conn        Kind = 1 << iota // TCP connections
+	Listen                       // TCP listeners
+	Unconnected                  // TCP sockets that may yet become either; also has the options of Conn
 	UDP
 	Unix
 	Netlink
 	Raw    // also has the options of UDP sockets, except those of the UDP level
 	Packet // has the SOL_SOCKET options among those
 
-	tcp  = Conn | Listen
-	inet = tcp | UDP
-	all  = inet | Unix | Netlink
+	tcp     = Conn | Listen
+	passive = Listen | Unconnected // a program sets such options before listen(2)
+	inet    = tcp | UDP
+	all     = inet | Unix | Netlink
 )
 
 // option is an option with a number as its value.
@@ -51,7 +53,6 @@ const (
 	RcvBuf    = "rcvbuf"   // likewise
 	BufLock   = "buf_lock" // SOCK_SNDBUF_LOCK 1, SOCK_RCVBUF_LOCK 2: set by the program, not tuned
 	Cork      = "cork"
-	FastOpen  = "fastopen_qlen"
 )
 
 const maxSeg = "user_maxseg" // TCP_MAXSEG of listeners
@@ -77,7 +78,7 @@ func socketOptions() []option {
 		{name: "busy_poll_budget", level: unix.SOL_SOCKET, opt: unix.SO_BUSY_POLL_BUDGET, on: inet},
 		{name: "mark", level: unix.SOL_SOCKET, opt: unix.SO_MARK, on: inet},
 		{name: "rcvmark", level: unix.SOL_SOCKET, opt: rcvMark, on: UDP},
-		{name: "incoming_cpu", level: unix.SOL_SOCKET, opt: unix.SO_INCOMING_CPU, on: Listen}, // elsewhere the kernel changes it
+		{name: "incoming_cpu", level: unix.SOL_SOCKET, opt: unix.SO_INCOMING_CPU, on: passive}, // elsewhere the kernel changes it
 		{name: "zerocopy", level: unix.SOL_SOCKET, opt: unix.SO_ZEROCOPY, on: inet},
 		{name: "rxq_ovfl", level: unix.SOL_SOCKET, opt: unix.SO_RXQ_OVFL, on: UDP},
 		{name: "no_check", level: unix.SOL_SOCKET, opt: unix.SO_NO_CHECK, on: UDP},
@@ -122,7 +123,7 @@ func ipOptions() []option {
 
 func ipv6Options() []option {
 	return []option{
-		{name: V6Only, level: unix.IPPROTO_IPV6, opt: unix.IPV6_V6ONLY, on: Listen | UDP, v6: true}, // bind changes that of a connection
+		{name: V6Only, level: unix.IPPROTO_IPV6, opt: unix.IPV6_V6ONLY, on: passive | UDP, v6: true}, // bind changes that of a connection
 		{name: "v6_tclass", level: unix.IPPROTO_IPV6, opt: unix.IPV6_TCLASS, on: inet, v6: true},
 		{name: "v6_hops", level: unix.IPPROTO_IPV6, opt: unix.IPV6_UNICAST_HOPS, on: inet, v6: true},
 		{name: "v6_mtu_discover", level: unix.IPPROTO_IPV6, opt: unix.IPV6_MTU_DISCOVER, on: inet, v6: true},
@@ -154,9 +155,10 @@ func transportOptions() []option {
 		{name: "inq", level: unix.IPPROTO_TCP, opt: unix.TCP_INQ, on: Conn},
 		{name: "tx_delay", level: unix.IPPROTO_TCP, opt: unix.TCP_TX_DELAY, on: Conn, late: true},
 		{name: "quickack", level: unix.IPPROTO_TCP, opt: unix.TCP_QUICKACK, on: Conn},
-		{name: "defer_accept", level: unix.IPPROTO_TCP, opt: unix.TCP_DEFER_ACCEPT, on: Listen},
-		{name: "save_syn", level: unix.IPPROTO_TCP, opt: unix.TCP_SAVE_SYN, on: Listen},
-		{name: "fastopen_no_cookie", level: unix.IPPROTO_TCP, opt: unix.TCP_FASTOPEN_NO_COOKIE, on: Listen},
+		{name: "defer_accept", level: unix.IPPROTO_TCP, opt: unix.TCP_DEFER_ACCEPT, on: passive},
+		{name: "save_syn", level: unix.IPPROTO_TCP, opt: unix.TCP_SAVE_SYN, on: passive},
+		{name: "fastopen_qlen", level: unix.IPPROTO_TCP, opt: unix.TCP_FASTOPEN, on: passive, late: true},
+		{name: "fastopen_no_cookie", level: unix.IPPROTO_TCP, opt: unix.TCP_FASTOPEN_NO_COOKIE, on: passive},
 
 		{name: "udp_no_check6_tx", level: unix.IPPROTO_UDP, opt: unix.UDP_NO_CHECK6_TX, on: UDP, v6: true},
 		{name: "udp_no_check6_rx", level: unix.IPPROTO_UDP, opt: unix.UDP_NO_CHECK6_RX, on: UDP, v6: true},
@@ -186,7 +188,6 @@ var others = sync.OnceValue(func() []option {
 		{name: RcvBuf, level: unix.SOL_SOCKET, opt: unix.SO_RCVBUF, on: all},
 		{name: BufLock, level: unix.SOL_SOCKET, opt: unix.SO_BUF_LOCK, on: tcp},
 		{name: Cork, level: unix.IPPROTO_TCP, opt: unix.TCP_CORK, on: Conn},
-		{name: FastOpen, level: unix.IPPROTO_TCP, opt: unix.TCP_FASTOPEN, on: Listen},
 		{name: maxSeg, level: unix.IPPROTO_TCP, opt: unix.TCP_MAXSEG, on: Listen},
 	}
 })
@@ -194,6 +195,9 @@ var others = sync.OnceValue(func() []option {
 func (o *option) applies(kind Kind, family int) bool {
 	if kind == Raw && o.level != unix.IPPROTO_UDP || kind == Packet && o.level == unix.SOL_SOCKET {
 		kind |= UDP
+	}
+	if kind == Unconnected {
+		kind |= Conn
 	}
 	return o.on&kind != 0 && (!o.v6 || family == unix.AF_INET6)
 }

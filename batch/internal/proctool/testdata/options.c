@@ -8,10 +8,10 @@
 #include <poll.h>
 #include <sys/socket.h>
 
-enum { PAIR, DGRAM, UDP, UDP6, CONN, LISTEN, CONN6, KINDS };
+enum { PAIR, DGRAM, UDP, UDP6, CONN, LISTEN, CONN6, UNBOUND6, BOUND6, KINDS };
 
 static int fds[KINDS];
-static const char *kinds[] = {"unix", "unix datagram", "udp", "udp6", "tcp", "tcp listener", "tcp6"};
+static const char *kinds[] = {"unix", "unix datagram", "udp", "udp6", "tcp", "tcp listener", "tcp6", "unbound tcp6", "bound tcp6"};
 
 static struct option {
   const char *name;
@@ -22,6 +22,7 @@ static struct option {
 #define INET (1 << UDP | 1 << CONN | 1 << LISTEN)
 #define INET6 (1 << UDP6 | 1 << CONN6)
 #define TCP (1 << CONN | 1 << LISTEN)
+#define MAY_LISTEN (1 << LISTEN | 1 << UNBOUND6 | 1 << BOUND6)
 #define O(level, name, a, b, on) {#name, level, name, a, b, on}
 #define N(level, name, number, a, b, on) {name, level, number, a, b, on}
   O(SOL_SOCKET, SO_BROADCAST, 1, 0, 1 << UDP | 1 << UDP6),
@@ -41,7 +42,7 @@ static struct option {
   O(SOL_SOCKET, SO_BUSY_POLL, 20, 30, INET),
   O(SOL_SOCKET, SO_PREFER_BUSY_POLL, 1, 0, INET),
   O(SOL_SOCKET, SO_MARK, 3, 5, INET),
-  O(SOL_SOCKET, SO_INCOMING_CPU, 1, 0, 1 << LISTEN),
+  O(SOL_SOCKET, SO_INCOMING_CPU, 1, 0, MAY_LISTEN),
   O(SOL_SOCKET, SO_ZEROCOPY, 1, 0, INET),
   O(SOL_SOCKET, SO_RXQ_OVFL, 1, 0, 1 << UDP),
   O(SOL_SOCKET, SO_NO_CHECK, 1, 0, 1 << UDP),
@@ -68,7 +69,7 @@ static struct option {
   O(IPPROTO_IP, IP_MULTICAST_ALL, 0, 1, 1 << UDP),
   O(IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1, 0, TCP),
   N(IPPROTO_IP, "IP_LOCAL_PORT_RANGE", 51, 50000 << 16 | 40000, 0, INET),
-  O(IPPROTO_IPV6, IPV6_V6ONLY, 1, 0, 0),
+  O(IPPROTO_IPV6, IPV6_V6ONLY, 1, 0, 1 << UNBOUND6),
   O(IPPROTO_IPV6, IPV6_TCLASS, 0x10, 0x08, INET6),
   O(IPPROTO_IPV6, IPV6_UNICAST_HOPS, 33, 44, INET6),
   O(IPPROTO_IPV6, IPV6_RECVPKTINFO, 1, 0, 1 << UDP6),
@@ -89,10 +90,10 @@ static struct option {
   O(IPPROTO_TCP, TCP_USER_TIMEOUT, 30000, 50000, TCP),
   O(IPPROTO_TCP, TCP_NOTSENT_LOWAT, 3000, 5000, TCP),
   O(IPPROTO_TCP, TCP_WINDOW_CLAMP, 30000, 50000, 1 << CONN),
-  O(IPPROTO_TCP, TCP_DEFER_ACCEPT, 3, 0, 1 << LISTEN),
-  O(IPPROTO_TCP, TCP_FASTOPEN, 3, 5, 1 << LISTEN),
-  O(IPPROTO_TCP, TCP_FASTOPEN_NO_COOKIE, 1, 0, 1 << LISTEN),
-  O(IPPROTO_TCP, TCP_SAVE_SYN, 1, 0, 1 << LISTEN),
+  O(IPPROTO_TCP, TCP_DEFER_ACCEPT, 3, 0, MAY_LISTEN),
+  O(IPPROTO_TCP, TCP_FASTOPEN, 3, 5, MAY_LISTEN),
+  O(IPPROTO_TCP, TCP_FASTOPEN_NO_COOKIE, 1, 0, MAY_LISTEN),
+  O(IPPROTO_TCP, TCP_SAVE_SYN, 1, 0, MAY_LISTEN),
   O(IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS, 1, 0, TCP),
   O(IPPROTO_TCP, TCP_INQ, 1, 0, 1 << CONN),
   O(IPPROTO_TCP, TCP_TX_DELAY, 1000, 0, 1 << CONN),
@@ -175,6 +176,9 @@ static void open_sockets(void) {
   fds[CONN6] = socket(AF_INET6, SOCK_STREAM, 0);
   need(!bind(l, (void *)&b, m) && !listen(l, 5) && !getsockname(l, (void *)&b, &m));
   need(!connect(fds[CONN6], (void *)&b, m) && accept(l, 0, 0) >= 0);
+  fds[UNBOUND6] = socket(AF_INET6, SOCK_STREAM, 0), fds[BOUND6] = socket(AF_INET6, SOCK_STREAM, 0);
+  struct sockaddr_in6 any = {.sin6_family = AF_INET6};
+  need(!setsockopt(fds[BOUND6], IPPROTO_IPV6, IPV6_V6ONLY, &(int){1}, sizeof(int)) && !bind(fds[BOUND6], (void *)&any, m));
 }
 
 static int sender, receiver; // of UDP
@@ -224,6 +228,7 @@ int main(int argc, char **argv) {
     {"IPV6_PKTINFO", FN(set_sticky(fixed, first)), FN(sticky(fixed) == first)},
     {"IPV6_PKTINFO since", FN(set_sticky(fixed_later, !first)), FN(sticky(fixed_later) != first)},
     {"udp socket without a port", FN(set_sticky(portless, first)), FN(port(portless) == 0)},
+    {"IPV6_V6ONLY of bound tcp6", FN(1), FN(({ int v = 0; getsockopt(fds[BOUND6], IPPROTO_IPV6, IPV6_V6ONLY, &v, &(socklen_t){sizeof v}); v; }))},
     {"SO_RCVTIMEO", FN(set_time(fds[UDP], SO_RCVTIMEO, first ? 3 : 5)), FN(time_of(fds[UDP], SO_RCVTIMEO) == (first ? 3 : 5))},
     {"SO_SNDTIMEO", FN(set_time(fds[PAIR], SO_SNDTIMEO, first ? 3 : 5)), FN(time_of(fds[PAIR], SO_SNDTIMEO) == (first ? 3 : 5))},
     {"SO_LINGER", FN(({ struct linger v = {first, 3}; !setsockopt(fds[CONN], SOL_SOCKET, SO_LINGER, &v, sizeof v); })),
