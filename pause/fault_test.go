@@ -253,8 +253,8 @@ func TestObjectFaults(t *testing.T) {
 	f := &progtest.Fault{Errno: unix.EPERM}
 	pod, dir := newPod(t, kernel.New(f.Hook), p)
 	checkpoint(t, pod, dir, 1)
-	ctx := testCtx(t)
 	for n, hit := 1, "none"; hit != ""; n++ {
+		ctx := testCtx(t)
 		if err := unix.Kill(p.pid(), unix.SIGUSR1); err != nil {
 			t.Fatal(err)
 		}
