@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"os/exec"
+	"syscall"
 	"testing"
 	"time"
 
@@ -38,7 +39,9 @@ store() { RUN=1 $1 lam batch --files-exempt 'gate*' bash -c "$job" & await '[ -e
 		"cleaned":               {`store >out; lam clean --remove --ended no-job >&2; : >$G; RUN=2 run`, "first 2\nsecond\n"},
 		"removed while running": {`tidied >out; : >$G; run >out; cat out`, "first 1\nsecond\n"},
 		"removed beside a pipe": {`tidied | cat >/dev/null; : >$G; run | cat`, "first 1\nsecond\n"},
-		"looks around":          {`lam batch find . -mindepth 2; echo $?`, "0\n"},
+		"removed beside a log": {`export job; export -f run await tidied; script() { setsid bash -c "echo header; $1 | cat >../result; :" >>../log 2>>../err; }
+script tidied; : >$G; script run; cat ../log ../result`, "header\nheader\nfirst 1\nsecond\n"},
+		"looks around": {`lam batch find . -mindepth 2; echo $?`, "0\n"},
 		"without its own TMPDIR": {`mkdir ../4711; export PBS_JOBID=4711; job='echo >$TMPDIR/own; '$job
 TMPDIR=${PWD%/*}/4711 RUN=1 setsid bash -c 'lam batch --files-exempt "gate*" bash -c "$0" & echo $! >$G.pid; wait' "$job" >out &
 await '[ -e $G.waits ]'; kill $(cat $G.pid); await 'grep -q "submit it again" ../err'; kill $!; wait; rm -r ../4711
@@ -67,7 +70,10 @@ setsid bash -c "trap : TERM; $line" >out & await '[ -e waits ]'; kill -- -$!; wa
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			cmd := exec.CommandContext(ctx, "bash", "-c", "PATH=$0:$PATH; exec 2>err; "+prelude+c[0], bin)
+			// lam restores the output of its session's leader, which must not be the log of the tests.
+			cmd := exec.CommandContext(ctx, "bash", "-c", `bash -c "$@"; exit`, "leader", "PATH=$0:$PATH; exec 2>err; "+prelude+c[0], bin)
+			cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+			cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 			cmd.Env = append(os.Environ(), "LAM_BATCH_INDEX="+t.TempDir())
 			cmd.Dir, cmd.WaitDelay = t.TempDir(), time.Second
 			if out, err := cmd.Output(); err != nil || string(out) != c[1] {

@@ -101,6 +101,9 @@ func (t *Streams) Keep(ctx context.Context, m *ledger.Mark) error {
 	for _, a := range t.records {
 		a.relink()
 	}
+	if t.again {
+		err = errors.Join(err, t.step.recopyStarts(ctx))
+	}
 	script := false
 	for _, f := range t.files {
 		script = script || f.owner == ofScript

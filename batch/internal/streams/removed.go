@@ -1,12 +1,15 @@
 package streams
 
 import (
+	"context"
 	"errors"
 	"io"
 	"io/fs"
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/batch/internal/ledger"
 )
 
 // This file brings back the copies of output that somebody has removed from the directory of a running job.
@@ -26,6 +29,27 @@ func (l *log) recopy() error {
 		return fs.ErrNotExist
 	}
 	return writeAt(l.copy, l.state.From, io.NewSectionReader(l.reader, 0, size))
+}
+
+// recopyStarts writes the lines that the script's outputs had before the program began into their copies again. Beside
+// a pipe the outputs go back to there, and no checkpoint marks them.
+func (s stepOutputs) recopyStarts(ctx context.Context) (err error) {
+	l := s.Ledger
+	for _, out := range l.Job.Outputs {
+		key := l.Job.OutputKey(out.Path)
+		start := min(s.Record.Start[key], sizeAt(out.Path))
+		if sizeAt(l.CopyOf(key)) >= start {
+			continue
+		}
+		err = errors.Join(err, l.Update(ctx, func(c *ledger.Calls) error {
+			have, want := sizeAt(l.CopyOf(key)), min(c.Outputs[key].Copied, sizeAt(out.Path))
+			if have >= want {
+				return nil
+			}
+			return file{path: out.Path}.copyTo(l.CopyOf(key), have, want)
+		}))
+	}
+	return err
 }
 
 // relink copies an open file to its name if that is gone, and has f refer to the copy. Nobody may write to f meanwhile.
