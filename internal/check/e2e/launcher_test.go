@@ -26,13 +26,16 @@ func TestOwnLaunchers(t *testing.T) {
 	window.plain = append([]string{"mpirun", "--ckpt-interval", "off"}, window.args...)
 	// The program that spawns hangs under Open MPI 5.0, also without lampause.
 	spawns := hasOpenMPI + " && " + orterun[0] + " --allow-run-as-root --version | awk '/ 5[.]0[.]/ { exit 1 }' || exit 1"
+	// PMIx 4 may close the socket of a process that has ended while libevent still watches it. The next socket with
+	// that number is then missing from the epoll set, and its process hangs in MPI_Init, also without lampause.
+	noEpoll := []string{"EVENT_NOEPOLL=1"}
 	cores := min(runtime.NumCPU(), 4) // what computes has to outlast its losses on all of them
 	python, melt := mpi4py(t, 2, 600), lammps(t, 2, 14, 600*cores)
 	cases := []launchedCase{
 		// One rank a node, and Open MPI's defaults. Processes that end put checkpoints off for
 		// up to 6 s, so spawn runs longer.
 		{name: "ring", needs: hasOpenMPI, plain: orterun, args: []string{"-N", "1"}, prog: []string{"ring.openmpi", "400", "5", "20000"}, pods: []int{1, 0}},
-		{name: "spawn", needs: spawns, plain: orterun, args: []string{"-n", "2", "--map-by", "node"}, prog: []string{"spawn.openmpi", "720"}, pods: []int{1, 0}},
+		{name: "spawn", needs: spawns, plain: orterun, args: []string{"-n", "2", "--map-by", "node"}, prog: []string{"spawn.openmpi", "720"}, pods: []int{1, 0}, env: noEpoll},
 		// Two ranks a node, which share memory.
 		window,
 		python,
