@@ -75,6 +75,9 @@ func fillLimit(t *testing.T, args ...string) {
 	t.Helper()
 	group, gates := progtest.NewMemoryGroup(t, 800<<20), t.TempDir()
 	h := newHarness(t, 1, 1, append([]string{compile(t, "churn"), gates}, args...)...)
+	if bin := os.Getenv("LAM_BIN"); bin != "" { // the race detector would take a quarter of what the rank leaves
+		h.starter.Exe = filepath.Join(bin, "lamd")
+	}
 	h.startAll()
 	p := h.pods[0]
 	group.Add(p.status.SupervisorPID, p.status.Ranks[0].PID)

@@ -50,7 +50,7 @@ func addressSpaceLeft() int64 {
 // image takes writing. They stay a third away from pressure; those that exist need only be free of it.
 func roomWithin(inUse, free, writing int64) int64 {
 	all := inUse + free
-	room := min(max(min(all/4*3, all-headroom/2*3), min(all/4, headroom/2)), all-writing*2)
+	room := min(max(min(all/4*3, all-headroom/2*3), min((all-writing)/4, headroom/2)), all-writing*2)
 	if crowds, _ := pressure(inUse, free-writing, 1); !crowds {
 		room = max(room, inUse)
 	}
