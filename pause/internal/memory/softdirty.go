@@ -68,6 +68,9 @@ func (q *space) scanSoftDirty(pm *os.File, s *scanned, mark bool) error {
 	if !t.soft.swap.quiet() || !t.soft.valid(q.Frozen, pm) {
 		t.soft.token, clean = nil, nil
 	}
+	if !mark && !ksmIdle() { // a rollback may have undone MADV_MERGEABLE, and unmerging does not set the bits again
+		clean = nil
+	}
 	same, now, err := t.soft.layout.compare(q.Frozen.ReadForce, t.soft.seed, s.present, kernel.Subtract(clean, kernel.Joined(t.untracked)))
 	if err != nil {
 		return err
@@ -75,8 +78,8 @@ func (q *space) scanSoftDirty(pm *os.File, s *scanned, mark bool) error {
 	s.written = kernel.Subtract(s.present, same)
 	if mark {
 		t.record(s.written)
-		t.soft.layout = now
-		t.armed = t.armed && t.soft.token != nil // else the bits say nothing of the program's habits
+		t.soft.layout, t.untracked = now, mergeable // the program may unmerge them before the next scan
+		t.armed = t.armed && t.soft.token != nil    // else the bits say nothing of the program's habits
 		t.armed = !q.rests(s.present, q.dirtyPages(pm, s)) && t.soft.clear(q.Frozen)
 	}
 	return nil
