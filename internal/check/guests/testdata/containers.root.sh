@@ -1,6 +1,8 @@
 # /home is on NFS, which this guest serves itself. Debian's 5.10 lets users mount overlays on request.
-modprobe -a nfsd nfsv4
-modprobe overlay permit_mounts_in_userns=1 2>/dev/null || modprobe overlay
+if [ -d "/lib/modules/$(uname -r)" ]; then # else they are built in
+	modprobe -a nfsd nfsv4
+	modprobe overlay permit_mounts_in_userns=1 2>/dev/null || modprobe overlay
+fi
 mkdir -p /data/export/users /home /var/lib/nfs
 chown user /data/export/users
 touch /var/lib/nfs/etab /var/lib/nfs/rmtab
