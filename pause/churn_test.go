@@ -152,6 +152,7 @@ func TestChurnCases(t *testing.T) {
 		"another engine": "CwOCwORc",
 		"cleared bits":   "CwXCwXRc",
 		"merged pages":   "CCjCjRc",
+		"unmerged pages": "CCjCjeCRc",
 		"swapoff":        "CwwwoSCwwwoSRc",
 		"abandoned":      "CwAwCwAwRCc",
 	} {

@@ -213,6 +213,7 @@ static void operate(char op) {
 	case 't': madvise(page(a, 0), SIZE, MADV_HUGEPAGE); break; // for khugepaged
 	case 'h': madvise(page(a, 0), SIZE, 25); break;            // MADV_COLLAPSE, Linux 6.1
 	case 'j': merge(0, rand() % (PAGES - 1)); break;
+	case 'e': madvise(page(0, 0), SIZE, MADV_UNMERGEABLE); break;
 	case 'a': change_shared(); break;
 	case 'b': resize_heap(rand() % FEW), resize_heap(rand() % FEW); break;
 	case 'c': check(); break;
