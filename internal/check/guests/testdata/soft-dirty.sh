@@ -1,6 +1,6 @@
 # The tests of write tracking, with soft-dirty bits, huge pages, KSM and swap. Before Linux 5.13 only
-# programs below lam can be checkpointed.
+# programs without restartable sequences can be checkpointed.
 mkdir job && cd job
 export LAM_TEST_CHURN=/bin/churn LAM_TEST_SWAPOFF=/run/swapoff
-lam proc run pause.test -test.v -test.run Churn
+GLIBC_TUNABLES=glibc.pthread.rseq=0 pause.test -test.v -test.run Churn
 restores.test -test.v -test.run Churn -test.timeout 0
