@@ -3,3 +3,8 @@ echo always >/sys/kernel/mm/transparent_hugepage/enabled
 echo 3600000 >/sys/kernel/mm/transparent_hugepage/khugepaged/scan_sleep_millisecs
 echo 0 >/sys/kernel/mm/transparent_hugepage/khugepaged/max_ptes_none
 echo 0 >/proc/sys/kernel/numa_balancing
+
+# So would its moving of unbound threads, which it may do whenever one wakes up.
+mkdir /run/cpuset
+mount -t cgroup -o cpuset c /run/cpuset
+echo 0 >/run/cpuset/cpuset.sched_load_balance
