@@ -32,7 +32,7 @@ static struct {
 	uint32_t orders, heap_pages, heap[FEW], shared[FEW];
 } *model;
 static char *heap, *shared, *closed; // closed: a page that is not writable until the next operation
-static int file;
+static int file, lossy;              // lossy: the result of mprotect_loses_writes
 
 static uint64_t step(uint32_t tag) { return (tag & ~LAZY) * 0x9e3779b97f4a7c15; }
 
@@ -149,8 +149,22 @@ static void merge(int s, int p) {
 	fill(s, p + 1, 1);
 }
 
+// On RHEL 9.6 mprotect loses the dirty bit that cancels MADV_FREE, so that reclaim discards a written page.
+static int mprotect_loses_writes(void) {
+	volatile char *probe = mmap(NULL, PAGE, RW, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	void *at = (void *)probe;
+	*probe = 1;
+	need(!madvise(at, PAGE, MADV_FREE));
+	*probe = 1;
+	need(!mprotect(at, PAGE, PROT_NONE) && !mprotect(at, PAGE, RW) && !madvise(at, PAGE, MADV_PAGEOUT));
+	int lost = !*probe;
+	need(!munmap(at, PAGE));
+	return lost;
+}
+
 static void operate(char op) {
 	int s = rand() % SLOTS, a = rand() % ANON, b = (a + 1 + rand() % 2) % ANON;
+	if (lossy && (op == 'p' || op == 'r')) s = MAPPED; // which is never lazily freed
 	int n = rand() % 4 ? 1 + rand() % 8 : 512, p = rand() % (PAGES / n) * n, child;
 	char *at = page(s, p);
 	if (closed) need(!mprotect(closed, PAGE, RW));
@@ -230,6 +244,7 @@ static void make_file(const char *path) {
 int main(int argc, char **argv) {
 	need(argc == 2);
 	make_file(argv[1]);
+	lossy = mprotect_loses_writes();
 	need((model = mmap(page(-1, 0), sizeof *model, RW, MAP_PRIVATE | MAP_FIXED | MAP_ANONYMOUS, -1, 0)) != MAP_FAILED);
 	need((shared = mmap(NULL, FEW * PAGE, RW, MAP_SHARED | MAP_ANONYMOUS, -1, 0)) != MAP_FAILED);
 	heap = (char *)(((long)sbrk(2 * PAGE) + 2 * PAGE) & -PAGE);
