@@ -61,6 +61,9 @@ func RunIn(ctx context.Context, dir string, env []string, name string, args ...s
 	if errors.As(err, &exit) && len(exit.Stderr) > 0 {
 		err = fmt.Errorf("%s", strings.TrimSpace(string(exit.Stderr)))
 	}
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		err = fmt.Errorf("no answer in time, the batch system may be busy or down: %w", err)
+	}
 	if err != nil {
 		return "", fmt.Errorf("%s %s: %w", name, strings.Join(args, " "), err)
 	}
