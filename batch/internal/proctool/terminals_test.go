@@ -15,7 +15,8 @@ import (
 )
 
 // shellText runs on a terminal of somebody else's making: a shell with job control,
-// which hands the terminal to each job and takes it back.
+// which hands the terminal to each job and takes it back. It and the program of
+// expectText end only once the file "end" exists, so that a late rollback still finds them.
 const shellText = `
 set -m
 stty -echo cols 99 rows 33
@@ -30,6 +31,7 @@ while ((i++ < 150)); do
   echo "line $i"
   echo $i > at
 done
+until [ -e end ]; do read -t 0.01 x && echo "read $x"; done
 echo "the end $(stty size)"
 `
 
@@ -50,7 +52,8 @@ tmux -S ./sock kill-server 2>/dev/null || :
 const expectText = `
 log_user 0
 set timeout 60
-spawn bash -c {for i in $(seq 1 150); do printf "what is $i? "; read x </dev/tty; echo "it is $x"; echo $i > at; read -t 0.01; done}
+spawn bash -c {for i in $(seq 1 150); do printf "what is $i? "; read x </dev/tty; echo "it is $x"; echo $i > at; read -t 0.01; done
+  until [ -e end ]; do read -t 0.01; done}
 for {set i 1} {$i <= 150} {incr i} {
   expect -re {what is ([0-9]+)\? } {send "$expect_out(1,string)$i\r"} default {puts "silence"; exit 1}
   expect -re {it is ([0-9]+)\r\n} {puts $expect_out(1,string)} default {puts "no answer"; exit 1}
@@ -88,7 +91,9 @@ func TestProgramsWithTerminals(t *testing.T) {
 				w.write("expect", []byte(expectText))
 				return w
 			}
-			want, err := start().plain(argv)
+			plain := start()
+			plain.write("end", nil)
+			want, err := plain.plain(argv)
 			if err != nil || strings.Count(want, "\n") < 100 {
 				t.Fatalf("undisturbed: %v: %q", err, want)
 			}
@@ -109,6 +114,7 @@ func TestProgramsWithTerminals(t *testing.T) {
 				var r Rollback
 				w.lam(&r, "rollback", "--pid", pidArg(l), "ckpt")
 			}
+			w.write("end", nil)
 			l.wantEnd(0)
 			if got := w.text(); got != want {
 				a, b := strings.SplitAfter(got, "\n"), strings.SplitAfter(want, "\n")
