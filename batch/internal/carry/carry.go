@@ -78,6 +78,8 @@ func (c *carrier) carry(ctx context.Context) (unix.WaitStatus, error) {
 	if c.step.Record.Status != nil {
 		return c.repeat(ctx)
 	}
+	c.follower = follower{needed: c.rules.StopsGroup, say: c.Say}
+	c.follower.set(ctx, true) // before the first questions to the batch system, which may take long
 	if c.Observe != nil {
 		c.Observe(c.step, nil)
 	}
@@ -101,6 +103,7 @@ type carrier struct {
 	images        *image.JobDir
 	covers        []Mount
 	room          roomWatch
+	follower      follower
 	start         time.Time     // of the program in this run
 	earlier       time.Duration // how long it ran in earlier runs
 	said          atomic.Int64  // bytes of messages since start

@@ -25,7 +25,6 @@ type driver struct {
 	state    machine.State
 	saver    saver
 	queue    requeuer
-	follower follower
 	exits    chan ended
 	removals <-chan struct{}
 	orders   <-chan ledger.Order
@@ -46,7 +45,6 @@ func (c *carrier) drive(ctx context.Context, early os.Signal) (status unix.WaitS
 	d := &driver{carrier: c, queue: requeuer{carrier: c}, exits: make(chan ended, 1)}
 	d.state = machine.New(d.policy())
 	d.saver.carrier, d.saver.oomKills, d.saver.newest = c, host.OOMKills(), c.run().From
-	d.follower = follower{needed: c.rules.StopsGroup, say: c.Say}
 	waiting, forget := context.WithCancel(ctx)
 	d.saver.watchLosses(waiting)
 	go func() {

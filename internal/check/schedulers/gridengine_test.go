@@ -141,6 +141,10 @@ func TestGridEngineGroupSignals(t *testing.T) {
 		},
 		"qdel":    gridDelete,
 		"suspend": gridSuspend,
+		"suspend-at-start": func(s *story) { // while lam still waits for a slow qstat
+			s.sh(`printf '#!/bin/sh\nsleep 3; exec %s "$@"\n' "$(command -v qstat)" >$GATES/qstat; chmod +x $GATES/qstat`)
+			suspendAtGate(s, "SGE_BINARY_PATH=$GATES ", "early")
+		},
 	})
 }
 
@@ -153,12 +157,15 @@ func gridDelete(s *story) {
 	s.wantClean()
 }
 
-func gridSuspend(s *story) {
-	s.script("lam batch bash work.sh suspended")
+func gridSuspend(s *story) { suspendAtGate(s, "", "suspended") }
+
+// suspendAtGate suspends and continues a job, whose program ps shows with the argument tag.
+func suspendAtGate(s *story, variables, tag string) {
+	s.script(variables + "lam batch bash work.sh " + tag)
 	s.qsub("-q main job.sh")
 	s.reach(1)
 	s.sh("qmod -sj " + s.id)
-	s.until("ps -eo state,args | grep -i '^t bash work.sh suspended'")
+	s.until("ps -eo state,args | grep -i '^t bash work.sh " + tag + "'")
 	s.sh("qmod -usj " + s.id)
 	s.open(1, 2)
 	s.gridResults("", "")
