@@ -73,7 +73,7 @@ func resumeImagesOf(t *testing.T, before, sources string, its []fixture) {
 	})
 }
 
-// rollBackUnderRelease rolls a program back whose init is of an earlier release, and cannot intercept stat(2). Three
+// rollBackUnderRelease rolls a program back whose init is of an earlier release, and cannot intercept stat(2). Two
 // fixtures have a nameless file open for a moment in each step. If the checkpoint met that moment, the rollback must
 // make the file anew, and report its new inode number.
 func (w *world) rollBackUnderRelease(l *life, f fixture) {
@@ -83,7 +83,7 @@ func (w *world) rollBackUnderRelease(l *life, f fixture) {
 	if err := json.NewDecoder(strings.NewReader(out)).Decode(&r); err != nil {
 		w.t.Fatalf("rollback: exit code %d: %v: %s", code, err, out)
 	}
-	hasNameless := f.name == "upgraded" || f.name == "savefiles" || f.name == "watches" && slices.Contains(f.args, "files")
+	hasNameless := f.name == "upgraded" || f.name == "watches" && slices.Contains(f.args, "files")
 	renumbered := hasNameless && len(r.Notes) == 1 && namelessRenumbered.MatchString(r.Notes[0])
 	if code != 0 && (code != 70 || !renumbered) {
 		w.t.Fatalf("rollback: exit code %d: %s", code, out)
