@@ -214,7 +214,7 @@ func changesNodes(t *testing.T, c *slurmtest.Cluster) {
 		c.AwaitFile("work/sums.1", limit)
 		urgent := c.Submit("#!/bin/sh\n", "--partition=urgent", "--exclusive", "--nodes=3")
 		c.Await(urgent, limit, "COMPLETED")
-		second := c.Await(id, limit, "RUNNING")["BatchHost"]
+		second := awaitResumed(c, id)["BatchHost"]
 		c.Await(id, limit, "PENDING")
 		c.Avoid(id, second)
 	})
@@ -231,9 +231,17 @@ func usesOpenMPI(t *testing.T, c *slurmtest.Cluster) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	inRuns(t, c, program, func(id string) {
-		for _, state := range []string{"PENDING", "RUNNING", "PENDING"} {
-			c.Await(id, limit, state)
-		}
+		awaitResumed(c, id)
+		c.Await(id, limit, "PENDING")
+	})
+}
+
+// awaitResumed waits for the first run that resumes the program, and returns the job. That may not be the second run:
+// after an early requeue, a node of Slurm 22.05 may lack the prolog's $TMPDIR, and lam then requeues the job again.
+func awaitResumed(c *slurmtest.Cluster, id string) map[string]string {
+	return c.Until(id, limit, "resumed", func(job map[string]string) bool {
+		text, err := os.ReadFile(filepath.Join(c.Dir, "out"))
+		return err == nil && job["JobState"] == "RUNNING" && strings.Contains(string(text), "goes on from checkpoint")
 	})
 }
 

@@ -65,7 +65,11 @@ func crossesLimits(t *testing.T, c *slurmtest.Cluster) {
 	tasks := c.Submit("#!/bin/bash\nlam srun count.sh $((100 + SLURM_ARRAY_TASK_ID)) 0.1 >tasks.$SLURM_ARRAY_TASK_ID\n",
 		"--partition=many", fmt.Sprint("--array=0-", count-1), "--nodelist="+c.Nodes[4], "--mem=200", "--output=said.%a")
 	dropped := c.Submit("#!/bin/bash\nlam srun --lam-dir=dropped count.sh 10000 0.1\n", "--output=dropped.out")
-	beside := c.Submit(`#!/bin/bash
+	// A script of several calls needs its own directory: lam takes all changes between two calls for the script's.
+	if out, err := c.Command("mkdir", "own").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	beside := c.SubmitBy([]string{"env", "-C", "own", "sbatch"}, `#!/bin/bash
 for i in 30 40; do lam srun -n1 --exact --mem=300 count.sh $i 0.1 > beside.$i & done; wait
 for i in 31 41; do lam srun count.sh $i 0.1 > beside.$i & done; wait # Slurm runs one after the other
 `, "--nodes=1", "--ntasks=1", "--cpus-per-task=2", "--output=beside")
@@ -101,7 +105,7 @@ for i in 31 41; do lam srun count.sh $i 0.1 > beside.$i & done; wait # Slurm run
 	wantOutput(t, filepath.Join(c.Dir, "cancelled"), counted(t, 150))
 	c.Await(beside, limit, "COMPLETED")
 	for _, steps := range []int{30, 40, 31, 41} {
-		wantOutput(t, filepath.Join(c.Dir, fmt.Sprintf("beside.%d", steps)), counted(t, steps))
+		wantOutput(t, filepath.Join(c.Dir, fmt.Sprintf("own/beside.%d", steps)), counted(t, steps))
 	}
 	for i := range count {
 		if code := c.Await(fmt.Sprintf("%s_%d", tasks, i), limit, "FAILED")["ExitCode"]; code != "3:0" {
