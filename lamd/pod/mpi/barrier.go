@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
@@ -27,11 +28,23 @@ type others struct {
 	client *http.Client
 	header func() podapi.Header
 	pod    job.PodIndex
+
+	// resumed is the header at the server's last resume. Its incarnation is that of the server's state, also while a
+	// recovery has begun a newer one.
+	resumed atomic.Pointer[podapi.Header]
+}
+
+// adoptIncarnation records that the server's state belongs to the newest incarnation.
+func (f *others) adoptIncarnation() {
+	h := f.header()
+	f.resumed.Store(&h)
 }
 
 // message converts a barrier to its podapi form.
 func (f *others) message(x pmi.Barrier) podapi.Barrier {
-	return podapi.Barrier{Header: f.header(), Pod: f.pod, Seq: x.Seq, Puts: x.Puts, Early: x.Early, Ask: x.Ask, Again: x.Again}
+	h := f.header()
+	h.Incarnation = f.resumed.Load().Incarnation
+	return podapi.Barrier{Header: h, Pod: f.pod, Seq: x.Seq, Puts: x.Puts, Early: x.Early, Ask: x.Ask, Again: x.Again}
 }
 
 // Meet implements pmi.Others by a long poll.

@@ -55,6 +55,7 @@ type Library struct {
 func New(cfg Config) (*Library, error) {
 	p := &cfg.Pod
 	l := &Library{cfg: cfg, others: &others{client: podapi.Client(cfg.Lamd), header: cfg.Header, pod: p.Placement.Pod}}
+	l.others.adoptIncarnation()
 	apps := map[job.Rank]int{}
 	for _, r := range p.Placement.Ranks {
 		_, apps[r] = p.Spec.Program(r)
@@ -73,6 +74,13 @@ func (l *Library) Run(ctx context.Context) error {
 	g.Go(func() error { return l.Server.Run(ctx) })
 	g.Go(func() error { return l.watchForeign(ctx) })
 	return g.Wait()
+}
+
+// Resume lets a paused server continue, in the newest incarnation. Until then the leader refuses its open barriers,
+// whose puts a rollback is about to discard.
+func (l *Library) Resume() {
+	l.others.adoptIncarnation()
+	l.Server.Resume()
 }
 
 // Barriers lists every barrier at which the pod arrived.
