@@ -1,12 +1,12 @@
 package mpi
 
 import (
-	"context"
 	"encoding/json"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -55,10 +55,9 @@ func TestOpenBarrierStaysInItsIncarnation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- l.Run(ctx) }()
-	t.Cleanup(func() { cancel(); <-done })
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = l.Run(t.Context()) }) // returns the context's error
+	t.Cleanup(serving.Wait)
 	publish := func(address string) {
 		t.Helper()
 		lines := "cmd=init pmi_version=1 pmi_subversion=1\ncmd=put kvsname=lam_7 key=address value=" + address + "\ncmd=barrier_in\n"
