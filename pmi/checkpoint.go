@@ -25,6 +25,9 @@ func (s *Server) Resume() {
 	if !s.paused {
 		return
 	}
+	if s.cfg.BeforeResume != nil {
+		s.cfg.BeforeResume()
+	}
 	s.paused = false
 	if s.imported {
 		s.imported = false

@@ -60,6 +60,9 @@ type Config struct {
 	// other pods. Export then leaves their puts out.
 	Recall bool
 
+	// BeforeResume, which is optional, is called before a paused server continues. It must not call the server.
+	BeforeResume func()
+
 	// Deprecated: Set Others. This field is used only if that is nil.
 	Fencer Fencer
 }

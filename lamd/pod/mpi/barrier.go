@@ -29,8 +29,8 @@ type others struct {
 	header func() podapi.Header
 	pod    job.PodIndex
 
-	// resumed is the header at the server's last resume. Its incarnation is that of the server's state, also while a
-	// recovery has begun a newer one.
+	// resumed is the header at the server's last resume, whose incarnation is that of the server's state. During a
+	// recovery the leader therefore refuses the open barriers, whose puts the rollback is about to discard.
 	resumed atomic.Pointer[podapi.Header]
 }
 

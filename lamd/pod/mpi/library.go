@@ -63,7 +63,8 @@ func New(cfg Config) (*Library, error) {
 	var err error
 	l.Server, err = pmi.New(pmi.Config{
 		KVSName: "lam_" + p.Job.String(), Mapping: pmi.Mapping(p.Layout), Size: p.Spec.Ranks, Local: p.Placement.Ranks, AppNum: apps,
-		Others: l.others, Recall: true, Prober: prober{cfg.Running, cfg.Unread}, Events: listener{l}, Log: cfg.Log.With().Str("component", "pmi").Logger(),
+		Others: l.others, Recall: true, BeforeResume: l.others.adoptIncarnation,
+		Prober: prober{cfg.Running, cfg.Unread}, Events: listener{l}, Log: cfg.Log.With().Str("component", "pmi").Logger(),
 	})
 	return l, err
 }
@@ -74,13 +75,6 @@ func (l *Library) Run(ctx context.Context) error {
 	g.Go(func() error { return l.Server.Run(ctx) })
 	g.Go(func() error { return l.watchForeign(ctx) })
 	return g.Wait()
-}
-
-// Resume lets a paused server continue, in the newest incarnation. Until then the leader refuses its open barriers,
-// whose puts a rollback is about to discard.
-func (l *Library) Resume() {
-	l.others.adoptIncarnation()
-	l.Server.Resume()
 }
 
 // Barriers lists every barrier at which the pod arrived.
