@@ -19,8 +19,6 @@ import (
 func TestAbortBeforeTheFreezeIsRolledBack(t *testing.T) {
 	s, cfg := &supervisor{events: record.NewEvents(1), log: zerolog.Nop()}, mpi.Config{Log: zerolog.Nop()}
 	cfg.Events, cfg.Pod.Spec, cfg.Pod.Placement.Ranks = mpiEvents{s}, job.Spec{Ranks: 1, Argv: []string{"a.out"}}, []job.Rank{0}
-	s.header.Store(&podapi.Header{Incarnation: 1})
-	cfg.Header = s.currentHeader
 	var err error
 	s.mpi, err = mpi.New(cfg)
 	formattest.Must(t, err)

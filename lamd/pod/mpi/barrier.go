@@ -36,6 +36,9 @@ type others struct {
 
 // adoptIncarnation records that the server's state belongs to the newest incarnation.
 func (f *others) adoptIncarnation() {
+	if f.header == nil { // released versions need none until a barrier is posted
+		return
+	}
 	h := f.header()
 	f.resumed.Store(&h)
 }
