@@ -80,8 +80,6 @@ func (r *rig) silently(e uint64, claim string, want map[string]string) {
 
 // realBlocks gives the rig the blocks that jobs have, and no copies of large files.
 func (r *rig) realBlocks() {
-	r.j.stop()
-	r.j.watching.Wait()
 	r.j.volumes[0].store.Cloneless.Store(true) // whatever the file system of the test can
 	r.j.cfg = Config{Dirs: r.j.cfg.Dirs, Key: r.j.cfg.Key, Largest: 1 << 20}.filled()
 	r.j.env.Largest, r.j.env.Block = r.j.cfg.Largest, r.j.cfg.Block

@@ -36,8 +36,6 @@ func TestOpenedByAllRanks(t *testing.T) {
 	r.j.env.Quick, other.j.env.Quick = 0, 0
 	r.mkdir("first")
 	r.ok(r.j.Chmod(r.at("large"), 0o600, 0))
-	r.j.stop()
-	r.j.watching.Wait()
 	r.j.volumes[0].store.NeedsBlocks()
 	done := make(chan struct{})
 	r.whileCopying(func() { r.patch("large", "x") }, func() {
@@ -69,8 +67,6 @@ func TestRemovedAndCut(t *testing.T) {
 	r.begin(1)
 	want := snapshot(t, r.dir)
 	r.unlink("a")
-	r.j.stop()
-	r.j.watching.Wait()
 	r.j.env.Quick = 0
 	r.whileCopying(func() { r.ok(r.j.NoteFile(fd, Contents)) }, func() { r.mkdir("other") })
 	r.ok(unix.Ftruncate(fd, 0))

@@ -110,8 +110,7 @@ func (s *share) Left() (quota.Room, error) {
 
 // limit gives a journal a quota. From now on it looks at the room only when a change makes it.
 func (r *rig) limit(j *Journal, bytes, files int64) *share {
-	j.stop()
-	j.watching.Wait()
+	stopPeriodicChecks(j)
 	s := &share{dir: filepath.Dir(r.dir), bytes: bytes, files: files}
 	j.volumes[0].store.Space.Quota = s
 	return s

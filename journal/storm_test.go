@@ -27,7 +27,7 @@ func newStorm(t *testing.T, dir string, seed uint64, actors int) *storm {
 	t.Helper()
 	s := &storm{T: t, dir: dir}
 	for i := range actors {
-		a := NewActor(journalOf(t, dir), dir, seed, uint64(i))
+		a := NewActor(openJournal(t, Config{Dirs: []string{dir}, Key: "test", Block: 16}), dir, seed, uint64(i))
 		t.Cleanup(func() { _ = a.Close() })
 		a.j.volumes[0].store.Remote = seed%2 == 1 // the ways of a file system of the network
 		if seed%4 > 1 {                           // small files are treated as large ones

@@ -53,7 +53,22 @@ func journalOf(t *testing.T, dirs ...string) *Journal {
 	return journalWith(t, Config{Dirs: dirs, Key: "test", Block: 16})
 }
 
+// journalWith opens a journal without its periodic checks. Tests change a journal's state without its lock,
+// and expect room to be freed only when they ask for that.
 func journalWith(t *testing.T, cfg Config) *Journal {
+	t.Helper()
+	j := openJournal(t, cfg)
+	stopPeriodicChecks(j)
+	return j
+}
+
+func stopPeriodicChecks(j *Journal) {
+	j.stop()
+	j.watching.Wait()
+}
+
+// openJournal opens a journal as a pod does, and closes it when the test ends.
+func openJournal(t *testing.T, cfg Config) *Journal {
 	t.Helper()
 	j, err := Open(cfg)
 	if err != nil {
