@@ -8,3 +8,8 @@ echo 0 >/proc/sys/kernel/numa_balancing
 mkdir /run/cpuset
 mount -t cgroup -o cpuset c /run/cpuset
 echo 0 >/run/cpuset/cpuset.sched_load_balance
+# Red Hat's 9.6 applies that flag only at the next change of a cpuset's processors.
+mkdir /run/cpuset/unused
+echo 0 >/run/cpuset/unused/cpuset.cpus
+schedstat=$(cat /proc/schedstat)
+case $schedstat in *domain*) echo "the guest still has scheduling domains, and would balance load" && exit 1 ;; esac
