@@ -151,3 +151,30 @@ func TestNoFileGoesBackWithoutALease(t *testing.T) {
 		}
 	})
 }
+
+// pod-init is killed while the ranks are frozen, and no op follows. The kernel lets pod-init end only after the
+// supervisor has detached from the ranks, so the supervisor must not wait for that end until its lease has expired.
+func TestInitDiesWhileFrozen(t *testing.T) {
+	inOneCluster(t, func(t *testing.T) {
+		h := newHarness(t, 1, 1, "/bin/sh", "-c", "trap 'exit 9' USR1; while :; do :; done")
+		h.lease = time.Hour.Milliseconds()
+		h.spec.Files, h.spec.FilesDirs, h.spec.FilesKey = string(job.FilesUndo), []string{t.TempDir()}, "key"
+		h.startAll()
+		p, rank := h.pods[0], h.pods[0].status.Ranks[0].PID
+		waitHandler(t, rank, unix.SIGUSR1)
+		p.renew(6 * time.Second)
+		h.header.Attempt++
+		if _, err := p.phase(podapi.PhaseRequest{Op: podapi.OpFreeze, Epoch: 1}); err != nil {
+			t.Fatal(err)
+		}
+		send(t, p.status.InitPID, unix.SIGKILL)
+		for deadline := time.Now().Add(runLimit); runs(p.status.SupervisorPID); time.Sleep(10 * time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatal("the supervisor still runs")
+			}
+		}
+		if _, err := os.Lstat(filepath.Join(p.dir, podapi.Settled)); err != nil || runs(rank) {
+			t.Errorf("the rank runs: %v; the pod is not settled: %v", runs(rank), err)
+		}
+	})
+}

@@ -257,7 +257,7 @@ func (s *supervisor) postFinal(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *supervisor) postSettle(w http.ResponseWriter, _ *http.Request) {
-	if !s.stopWriting() {
+	if over, _ := s.stopWriting(); !over {
 		apierror.Write(w, apierror.New(apierror.NotNow, "a file server does not answer"))
 		return
 	}

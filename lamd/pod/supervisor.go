@@ -348,27 +348,26 @@ func (s *supervisor) awaitLeaving() {
 const confessMax = time.Second
 
 // stopWriting stops the ranks of a pod that ends. Its node may just have woken up, and learnt that it
-// was replaced before it noticed the end of its lease. It reports whether the look for an overrun is over.
-func (s *supervisor) stopWriting() (settled bool) {
+// was replaced before it noticed the end of its lease. It reports whether the look for an overrun is over,
+// and whether pod-init had died, so that there was no look.
+func (s *supervisor) stopWriting() (over, initDied bool) {
 	empty := s.procs.InitPID() == 0
 	if !s.spec.Spec.Undoes() || empty && !s.spec.Restore { // no rank has run here
-		return true
+		return true, false
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), confessMax)
 	defer cancel()
 	if err := s.procs.Holds.Take(ctx, launch.ByEnd); err != nil && !empty {
-		if errors.Is(err, launch.ErrGone) {
-			s.files.Gone()
-		} else {
+		if initDied = errors.Is(err, launch.ErrGone); !initDied {
 			s.log.Error().Err(err).Msg("not known whether ranks wrote to files after these went back")
 		}
-		return true // only pod-init could look
+		return true, initDied // only pod-init could look
 	}
 	select {
 	case <-s.files.Stopped(ctx, files.ByEnd):
-		return true
+		return true, false
 	case <-ctx.Done():
-		return false
+		return false, false
 	}
 }
 
@@ -382,12 +381,15 @@ func (s *supervisor) endPod() error {
 	if err := s.link.Cut(); err != nil {
 		s.log.Warn().Err(err).Msg("link not taken down")
 	}
-	s.stopWriting()
+	_, initDied := s.stopWriting()
 	if !s.lease.Overdue() { // else the pod must end at once
 		s.lifelines.Announce(context.Background())
 	}
 	if err := s.procs.Kill(s.engine.Close); err != nil {
 		return err
+	}
+	if initDied { // only now have the ranks closed their files
+		s.files.Gone()
 	}
 	if !s.standing.Load() && !s.left.Load() { // else the job is running, and has not left its files
 		s.files.RecordStop()

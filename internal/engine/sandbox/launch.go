@@ -38,7 +38,8 @@ type Config struct {
 	// Cmd calls Serve. Launch adds the namespaces to its SysProcAttr, which must be set.
 	Cmd   *exec.Cmd
 	Owner *Owner // as for Isolate
-	// Exits, in place of Wait, receives the end of every child of init. It is closed when init is gone.
+	// Exits, in place of Wait, receives the end of every child of init. It is closed when init has died;
+	// its processes may still be exiting then, and Kill waits for them.
 	Exits chan<- Exit
 	// KillLimit replaces the default bound of the wait for a killed init.
 	KillLimit time.Duration
@@ -125,7 +126,7 @@ func Launch(ctx context.Context, cfg Config) (*Sandbox, error) {
 	in.Process = cfg.Cmd.Process
 	go func() { // ends with init
 		in.Receive(in.exits.note)
-		_ = in.awaitEnd() // Kill reports an init that does not end
+		// This must not wait for init to be reaped: killed processes that are traced delay that until Kill detaches them.
 		in.Client.Close()
 		in.exits.end()
 	}()

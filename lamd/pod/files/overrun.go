@@ -75,11 +75,12 @@ func (f *Files) settle(look chan struct{}, err error) {
 }
 
 // Gone is called instead of Stopped when pod-init has died, and the ranks with it. Nobody can look any
-// more, so the lease decides, unless a look was begun.
+// more, so the lease decides, unless a look was begun because the pod may have been replaced. The look of a
+// recovery is routine.
 func (f *Files) Gone() {
 	f.halts.mu.Lock()
 	defer f.halts.mu.Unlock()
-	if f.halts.looked == nil && !f.cfg.Overdue() {
+	if (f.halts.looked == nil || f.halts.why == ByRecovery) && !f.cfg.Overdue() {
 		_ = os.WriteFile(f.cfg.Settled, nil, 0o600) // else lamd goes by its own clock
 	}
 }

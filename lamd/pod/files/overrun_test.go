@@ -167,6 +167,20 @@ func TestGone(t *testing.T) {
 	}
 }
 
+// pod-init dies during a look. That is harmless only in a recovery, while the lease lasts.
+func TestGoneDuringLook(t *testing.T) {
+	for _, why := range []Halt{ByRecovery, ByLease, ByEnd, ByRecovery | ByEnd} {
+		for _, late := range []bool{false, true} {
+			f := newFiles(t, &fake{adrift: late}, job.FilesUndo)
+			f.cfg.Witness = func(context.Context, witness.Order) (witness.Answer, error) { return witness.Answer{}, syscall.EPIPE }
+			<-f.Stopped(t.Context(), why)
+			if f.Gone(); settled(f) != (why == ByRecovery && !late) {
+				t.Errorf("reason %b, late %v: settled %v", why, late, settled(f))
+			}
+		}
+	}
+}
+
 // A last look that failed was taken for one that found no report.
 func TestCheckLast(t *testing.T) {
 	gone := errors.New("gone")
