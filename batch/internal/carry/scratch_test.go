@@ -80,13 +80,18 @@ func TestScratchOnAnEarlierNode(t *testing.T) {
 		cd $N/w; echo 2 | tee -a state ../top >new; rm -r old d; ln -sf new link; cd /; gate 2
 		cd $N; ls . w; cat top w/*; rm -r top w'`
 	start := func(t *testing.T) (j *siteJob, node string) {
-		node, aside, runs := nodeDir(t, "/tmp"), t.TempDir(), 0
+		// The user's jobs in other tests remove a record whose files they do not see, and many of those jobs have
+		// their own /tmp. So the files lie beside the record, and the record leaves first and returns last.
+		node, aside, runs := nodeDir(t, "/var/tmp"), nodeDir(t, "/var/tmp"), 0
 		j = newSiteJob(t, bin, "N="+node+" "+script)
 		j.prolog = func(string) {
 			if runs++; runs == 2 {
+				if !moveRecord(t, "/var/tmp", aside, node) {
+					t.Fatalf("the first run has left no record of its files:\n%s", &j.said)
+				}
 				formattest.Must(t, os.Rename(node, aside+"/first"), os.Mkdir(node, 0o777), os.Chmod(node, 0o777|os.ModeSticky))
-				moveRecord(t, "/var/tmp", aside, node)
 			} else if runs == 3 {
+				moveRecord(t, "/var/tmp", t.TempDir(), node)
 				formattest.Must(t, os.RemoveAll(node), os.Rename(aside+"/first", node))
 				moveRecord(t, aside, "/var/tmp", node)
 			}

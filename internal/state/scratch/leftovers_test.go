@@ -59,8 +59,9 @@ func TestReclaim(t *testing.T) {
 		}, 0, 2, "part state theirs", "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
-			formattest.Must(t, os.Mkdir(dir+"/w", 0o755), os.WriteFile(dir+"/w/state", nil, 0o644), os.WriteFile(dir+"/w/part", nil, 0o644))
+			dir, err := os.MkdirTemp(filepath.Dir(recordStem), "node") // jobs with their own /tmp would remove the record
+			defer os.RemoveAll(dir)
+			formattest.Must(t, err, os.Mkdir(dir+"/w", 0o755), os.WriteFile(dir+"/w/state", nil, 0o644), os.WriteFile(dir+"/w/part", nil, 0o644))
 			old, now := &Tracker{Owner: dir, Scope: scratchdir.Scope{JobID: "7"}}, &Tracker{Owner: dir, Scope: scratchdir.Scope{JobID: "7"}}
 			old.Commit(&Set{manifest: manifestOf(t, dir, 0, 1, "w", "w/state", "w/part")})
 			defer os.Remove(old.recordPrefix() + "0")
