@@ -5,7 +5,9 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -92,7 +94,21 @@ func newCompany(r *run, s script, compiler string, sbatch ...string) *company {
 	r.await(s.faults[0])
 	twin.id = submit("twin")
 	twin.await(co.points[0])
+	twin.awaitOutput(co.points[0])
 	return co
+}
+
+// awaitOutput waits until srun has written all that the program printed before a point, for the owner to read.
+func (r *run) awaitOutput(f fault) {
+	name, number, _ := strings.Cut(f.point, ".")
+	point, err := strconv.Atoi(number)
+	must(r.t, err)
+	path := filepath.Join(r.dir, "results", strings.Replace(name, "_", ".", 1))
+	last := regexp.MustCompile(fmt.Sprintf(`step %d: \d+\n$`, 2*point))
+	r.c.Until(r.id, limit, "showing its output up to "+f.point, func(map[string]string) bool {
+		text, err := os.ReadFile(path)
+		return err == nil && last.Match(text)
+	})
 }
 
 // work runs commands of the owner, and notes what they print.
@@ -123,6 +139,7 @@ func (co *company) tidy(finished string) {
 
 // whileItRuns is what the owner does while the job is at the point of a fault.
 func (co *company) whileItRuns(f fault) {
+	co.awaitOutput(f)
 	co.improve()
 	if strings.HasPrefix(f.point, "mine_run") {
 		co.tidy("results/twin.relax")
@@ -137,6 +154,7 @@ func (co *company) whileItWaits(fault) {
 	co.points = co.points[1:]
 	if len(co.points) > 0 {
 		co.twin.await(co.points[0])
+		co.twin.awaitOutput(co.points[0])
 		co.tidy("results/run.*/dump.mine_relax.2")
 	} else {
 		co.c.Until(co.twin.id, limit, "over", ended)
