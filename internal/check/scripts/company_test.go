@@ -5,7 +5,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -103,12 +102,8 @@ func (r *run) awaitOutput(f fault) {
 	name, number, _ := strings.Cut(f.point, ".")
 	point, err := strconv.Atoi(number)
 	must(r.t, err)
-	path := filepath.Join(r.dir, "results", strings.Replace(name, "_", ".", 1))
-	last := regexp.MustCompile(fmt.Sprintf(`step %d: \d+\n$`, 2*point))
-	r.c.Until(r.id, limit, "showing its output up to "+f.point, func(map[string]string) bool {
-		text, err := os.ReadFile(path)
-		return err == nil && last.Match(text)
-	})
+	path := filepath.Join(filepath.Base(r.dir), "results", strings.Replace(name, "_", ".", 1))
+	r.c.AwaitText(path, fmt.Sprintf("step %d:", 2*point), limit) // a point follows every second step
 }
 
 // work runs commands of the owner, and notes what they print.
