@@ -49,8 +49,8 @@
 // chain at a restore.
 //
 // The price: a file that is damaged on a disk is damaged for all epochs on that
-// node that link it. So each new epoch reads a part of the files that it shares, by the time that has passed
-// (recheck.go), and all of one that was modified. A receiver replaces what fails, in
+// node that link it. So each new epoch reads the files that it shares: a part of them if they are very large
+// (recheck.go), but all of one that was modified. A receiver replaces what fails, in
 // all its epochs (heal.go); a writer's caller writes all memory again. Damage that is
 // still there is found before anything is restored. Other nodes have inodes of their own,
 // from which SetAside and Receive heal the image.

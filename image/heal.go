@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -17,7 +16,7 @@ type damage struct {
 	certain bool // it has wrong bytes; a disk that failed to read it may recover
 }
 
-// Recheck makes the receiver read a bounded part of the files that it shares with other epochs. One that fails is
+// Recheck makes the receiver read the files that it shares with other epochs (recheck.go). One that fails is
 // received again, and replaced in those epochs too. It is called before File.
 func (r *Receiver) Recheck() { r.rechecks = true }
 
@@ -37,13 +36,7 @@ func (r *Receiver) noteDamage(dir *os.File, name string, why error) {
 
 // recheckShared gives up those of the linked files that fail their check, so that they are missing again.
 func (r *Receiver) recheckShared(ctx context.Context, linked []*pageFile) error {
-	after := recheckEvery
-	for _, o := range r.others {
-		if st, err := o.dir.Stat(); err == nil {
-			after = min(after, time.Since(st.ModTime()).Abs()) // a file server has a clock of its own
-		}
-	}
-	for f, why := range recheck(ctx, r.dir, linked, r.id.Epoch, after) {
+	for f, why := range recheck(ctx, r.dir, linked, r.id.Epoch) {
 		name := f.part.name()
 		r.noteDamage(r.dir, name, why)
 		if err := unlinkBeneath(r.dir, name, 0); err != nil {

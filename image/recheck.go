@@ -8,35 +8,29 @@ import (
 	"math/bits"
 	"os"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
 )
 
-// With each epoch, a holder reads a part of the files that the epoch shares with earlier ones. Disks decay with time,
-// not with checkpoints, so the part goes by the time since the epoch before.
+// With each epoch, a holder reads again the files that the epoch shares with earlier ones, as it would inherit their
+// damage. It reads at most the larger of these, so that much memory at rest does not make checkpoints rare.
 const (
-	recheckEvery = time.Hour // the time for which these are read, and the most that counts:
-	recheckBytes = 256 << 20
-	recheckShare = 256 // and one part in so many of the files
-
-	recheckLeast = 2 << 20 // bytes
+	recheckBytes = 4 << 30
+	recheckShare = 8 // one part in so many of the files
 )
 
 // window is a range of the bytes of some files in a row. It continues at the first after the last.
 type window struct{ start, bytes, total int64 }
 
-// windowOf returns what is read again of total bytes at an epoch that follows the last after some time. The start advances
-// by the golden ratio, which spreads the windows evenly also where only every n-th epoch arrives. So no holder has to
-// remember a position.
-func windowOf(e job.Epoch, after time.Duration, total int64) window {
+// windowOf returns what is read again of total bytes at an epoch. The start advances by the golden ratio, which spreads
+// the windows evenly also where only every n-th epoch arrives. So no holder has to remember a position.
+func windowOf(e job.Epoch, total int64) window {
 	const golden = 0x9e3779b97f4a7c15 // of 1<<64
 
-	bytes := int64(float64(recheckBytes+total/recheckShare) * min(1, after.Seconds()/recheckEvery.Seconds()))
-	start, _ := bits.Mul64(uint64(e)*golden, uint64(total))      //nolint:gosec // not negative
-	return window{int64(start), max(bytes, recheckLeast), total} //nolint:gosec // below total
+	start, _ := bits.Mul64(uint64(e)*golden, uint64(total))                   //nolint:gosec // not negative
+	return window{int64(start), max(recheckBytes, total/recheckShare), total} //nolint:gosec // below total
 }
 
 // overlaps reports whether the window has any of n bytes from at.
@@ -45,7 +39,7 @@ func (w window) overlaps(at, n int64) bool {
 }
 
 // recheck reads the window of an epoch from files of dir, and returns what is wrong with each that fails.
-func recheck(ctx context.Context, dir *os.File, files []*pageFile, e job.Epoch, after time.Duration) map[*pageFile]error {
+func recheck(ctx context.Context, dir *os.File, files []*pageFile, e job.Epoch) map[*pageFile]error {
 	slices.SortFunc(files, func(a, b *pageFile) int {
 		return cmp.Or(cmp.Compare(a.part.Epoch, b.part.Epoch), cmp.Compare(a.part.name(), b.part.name()))
 	})
@@ -53,7 +47,7 @@ func recheck(ctx context.Context, dir *os.File, files []*pageFile, e job.Epoch, 
 	for _, f := range files {
 		total += f.size
 	}
-	w, failed := windowOf(e, after, total), map[*pageFile]error{}
+	w, failed := windowOf(e, total), map[*pageFile]error{}
 	for _, f := range files {
 		if w.overlaps(at, f.size) {
 			if err := f.recheck(ctx, dir, func(r *Run) bool { return w.overlaps(at+r.offset, int64(r.stored)) }); err != nil {

@@ -23,25 +23,26 @@ func rot(t *testing.T, d *JobDir, path ...string) {
 	formattest.Must(t, err, f.Close(), os.Chtimes(f.Name(), st.ModTime(), st.ModTime()))
 }
 
-// The windows are a small part of a large image, and soon cover it, whichever epochs a holder gets.
+// An ordinary image is read whole. The windows of a very large one soon cover it, whichever epochs a holder gets.
 func TestWindows(t *testing.T) {
 	const total = 400 << 30
-	if w := windowOf(1, time.Hour, total); w.bytes > total/200 {
-		t.Errorf("%d bytes are read at each epoch", w.bytes)
-	}
-	for after, want := range map[time.Duration]int64{0: 2 << 20, 15 * time.Minute: 65 << 20, 24 * time.Hour: 260 << 20} {
-		if w := windowOf(1, after, 1<<30); w.bytes != want {
-			t.Errorf("after %v, %d bytes of a gigabyte are read, want %d", after, w.bytes, want)
+	for size, want := range map[int64]int64{90 << 20: 90 << 20, 4 << 30: 4 << 30, 16 << 30: 4 << 30, total: total / 8} {
+		if got := min(windowOf(1, size).bytes, size); got != want {
+			t.Errorf("%d of %d bytes are read at each epoch, want %d", got, size, want)
 		}
 	}
 	for stride := range job.Epoch(30) {
+		epochs := job.Epoch(150)
+		if stride == 0 {
+			epochs = 13
+		}
 		var starts []int64
-		for n := range job.Epoch(2500) {
-			starts = append(starts, windowOf(7+n*(stride+1), time.Hour, total).start)
+		for n := range epochs {
+			starts = append(starts, windowOf(7+n*(stride+1), total).start)
 		}
 		slices.Sort(starts)
 		for i, start := range append(starts[1:], starts[0]+total) {
-			if gap := start - starts[i]; gap > windowOf(1, time.Hour, total).bytes {
+			if gap := start - starts[i]; gap > windowOf(1, total).bytes {
 				t.Fatalf("with every %d. epoch, %d bytes are left out", stride+1, gap)
 			}
 		}

@@ -47,3 +47,16 @@ type SysVMessage struct {
 	Type int64  `json:"type"`
 	Text []byte `json:"text"`
 }
+
+// SegmentOf returns the segment whose contents are the given object, or nil. v may be nil.
+func (v *SysV) SegmentOf(object int) *SysVSegment {
+	if v == nil {
+		return nil
+	}
+	for i := range v.Segments {
+		if s := &v.Segments[i]; s.Object == object {
+			return s
+		}
+	}
+	return nil
+}

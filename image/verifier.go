@@ -6,19 +6,17 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// Verifier is Reader.Verify for the successive epochs of one pod. Of the page files that it has seen before and
-// that are not modified, it reads only a bounded part, another one at each epoch. The zero value is ready; it is not
+// Verifier is Reader.Verify for the successive epochs of one pod. If the unmodified page files that it has seen
+// before are very large, it reads only a part of them, another one at each epoch. The zero value is ready; it is not
 // safe for concurrent use.
 type Verifier struct {
 	ReadBack *ReadBack // as in the Options of the images; may be nil
 
 	intact map[fileVersion]bool
-	last   time.Time // of the last successful call
 }
 
 type fileVersion struct {
@@ -26,7 +24,7 @@ type fileVersion struct {
 	written int64
 }
 
-// Verify checks the page files of r that the last successful call has not seen, and a part of the others.
+// Verify checks the page files of r that the last successful call has not seen, and rechecks the others.
 //
 // Expected errors: those of Reader.Verify.
 func (v *Verifier) Verify(ctx context.Context, r *Reader, workers int) error {
@@ -59,7 +57,7 @@ func (v *Verifier) verify(ctx context.Context, r *Reader, files []*pageFile, wor
 			unseen = append(unseen, f)
 		}
 	}
-	for _, err := range recheck(ctx, r.dir, seen, r.manifest.Epoch, time.Since(v.last)) {
+	for _, err := range recheck(ctx, r.dir, seen, r.manifest.Epoch) {
 		if errors.Is(err, unix.EIO) { // the next epoch would look elsewhere, and share the file again
 			err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
@@ -74,6 +72,6 @@ func (v *Verifier) verify(ctx context.Context, r *Reader, files []*pageFile, wor
 		// A hint: the job has better use for the memory.
 		_ = f.with(func(file *os.File) error { return unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED) })
 	}
-	v.intact, v.last = intact, time.Now()
+	v.intact = intact
 	return nil
 }
