@@ -44,7 +44,7 @@ func (b *builder) backing(ctx context.Context) process.Backing {
 		VDSO: b.vdso,
 		File: func(*image.MappedFile) error { return nil }, // compared before anything began
 		Object: func(id int) (int, *int, error) {
-			if s := b.segment(id); s != nil {
+			if s := b.m.SysV.SegmentOf(id); s != nil {
 				return -1, &s.ID, nil
 			}
 			return b.objects.file(id).FD(), nil, nil

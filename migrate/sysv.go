@@ -91,7 +91,7 @@ func (b *builder) fillSegment(ctx context.Context, f *proc.Frozen, x *image.SysV
 	if err != nil {
 		return err
 	}
-	addr, err := f.Attach(ctx, x.ID, true)
+	addr, err := f.Attach(ctx, x.ID)
 	if err != nil {
 		return fmt.Errorf("attach: %w", err)
 	}
@@ -135,17 +135,4 @@ func (b *builder) undoSysV(ctx context.Context) error {
 	return b.Inside(context.WithoutCancel(ctx), func(f *proc.Frozen) error {
 		return process.RemoveSysV(context.WithoutCancel(ctx), f, v)
 	})
-}
-
-// segment returns the segment whose contents are the object id, nil for others.
-func (b *builder) segment(id int) *image.SysVSegment {
-	if b.m.SysV == nil {
-		return nil
-	}
-	for i := range b.m.SysV.Segments {
-		if s := &b.m.SysV.Segments[i]; s.Object == id {
-			return s
-		}
-	}
-	return nil
 }

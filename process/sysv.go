@@ -76,6 +76,22 @@ func ProvideSegment(ctx context.Context, f *proc.Frozen, s image.SysVSegment) er
 	return RestoreSysV(ctx, f, &image.SysV{Segments: rivals}, &image.SysV{Segments: []image.SysVSegment{s}})
 }
 
+// AttachSegment maps segment s for writing somewhere in f, whatever its permissions allow, and returns the address.
+//
+// Expected errors: those of proc.Batch.Run.
+func AttachSegment(ctx context.Context, f *proc.Frozen, s *image.SysVSegment) (uint64, error) {
+	if err := SetSegmentMode(ctx, f, s.ID, s.Mode, s.Mode|Attachable); err != nil {
+		return 0, err
+	}
+	addr, err := f.Attach(ctx, s.ID)
+	ctx = context.WithoutCancel(ctx)
+	undone := SetSegmentMode(ctx, f, s.ID, s.Mode|Attachable, s.Mode)
+	if undone != nil && err == nil {
+		err = f.Detach(ctx, addr)
+	}
+	return addr, errors.Join(undone, err)
+}
+
 // SetSegmentMode changes the permissions of a segment from have to want. Source: shmctl(2), IPC_SET.
 //
 // Expected errors: those of proc.Batch.Run.

@@ -255,15 +255,10 @@ func (f *Frozen) RemoveQueue(ctx context.Context, id int) error {
 	return f.inject(ctx, unix.SYS_MSGCTL, uint64(id), unix.IPC_RMID, 0)
 }
 
-// Attach maps a segment somewhere, for reading only unless write is set, and
-// returns its address; Detach undoes it.
-func (f *Frozen) Attach(ctx context.Context, id int, write bool) (uint64, error) {
-	how := uint64(unix.SHM_RDONLY)
-	if write {
-		how = 0
-	}
+// Attach maps a segment somewhere for reading and writing, and returns its address; Detach undoes it.
+func (f *Frozen) Attach(ctx context.Context, id int) (uint64, error) {
 	b := f.Batch(f.Leader())
-	c := b.Call(unix.SYS_SHMAT, uint64(id), 0, how)
+	c := b.Call(unix.SYS_SHMAT, uint64(id), 0, 0)
 	if err := b.Run(ctx); err != nil {
 		return 0, err
 	}

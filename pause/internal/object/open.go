@@ -11,7 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process"
 )
 
 // FromFD takes ownership of a descriptor.
@@ -108,11 +108,8 @@ type Mapping struct {
 	In *proc.Frozen
 }
 
-// OpenMapped gives access through mappings. A System V segment needs none.
-func (o *Object) OpenMapped(g *tree.Tree, root string, maps []Mapping) (*Access, error) {
-	if len(maps) == 0 && o.Kind == image.ObjectSysV {
-		return attachObject(g, o)
-	}
+// OpenMapped gives access through mappings.
+func (o *Object) OpenMapped(root string, maps []Mapping) (*Access, error) {
 	if len(maps) == 0 {
 		return nil, errors.New("nobody has it open or mapped")
 	}
@@ -123,27 +120,19 @@ func (o *Object) OpenMapped(g *tree.Tree, root string, maps []Mapping) (*Access,
 	return a, nil
 }
 
-// attachObject attaches a segment that no process has mapped to the first
-// process.
-func attachObject(g *tree.Tree, o *Object) (*Access, error) {
-	for _, q := range g.List() {
-		if q.Frozen == nil {
-			continue
-		}
-		f, ctx := q.Frozen, context.Background()
-		addr, err := f.Attach(ctx, int(o.Key.Ino), true)
-		if err != nil {
-			return nil, fmt.Errorf("attach segment %d: %w", o.Key.Ino, err)
-		}
-		const rw = unix.PROT_READ | unix.PROT_WRITE
-		return &Access{
-			fd: -1, segs: []segment{{off: kernel.Range{End: uint64(o.Size)}, addr: addr, f: f, prot: rw}},
-			release: func() {
-				if f.Detach(ctx, addr) != nil {
-					_ = f.Detach(ctx, addr) // a leftover mapping is harmless
-				}
-			},
-		}, nil
+// OpenSegment gives access to the System V segment s through an attachment of its own in f.
+func (o *Object) OpenSegment(ctx context.Context, f *proc.Frozen, s *image.SysVSegment) (*Access, error) {
+	addr, err := process.AttachSegment(ctx, f, s)
+	if err != nil {
+		return nil, fmt.Errorf("attach segment %d: %w", s.ID, err)
 	}
-	return nil, errors.New("no process is left")
+	ctx = context.WithoutCancel(ctx)
+	return &Access{
+		fd: -1, segs: []segment{{off: kernel.Range{End: uint64(o.Size)}, addr: addr, f: f, prot: unix.PROT_READ | unix.PROT_WRITE}},
+		release: func() {
+			if f.Detach(ctx, addr) != nil {
+				_ = f.Detach(ctx, addr) // a leftover mapping is harmless
+			}
+		},
+	}, nil
 }

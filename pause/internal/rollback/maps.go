@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -41,8 +40,7 @@ func (u *processRollback) sameFile(f *image.MappedFile) error {
 func (u *processRollback) object(ctx context.Context, id int) (fd int, segment *int, err error) {
 	o := u.rb.snap.Objects[id-1]
 	if o.Kind == image.ObjectSysV {
-		all := u.rb.snap.Shared.SysV.Segments
-		s := all[slices.IndexFunc(all, func(s image.SysVSegment) bool { return s.Object == id })]
+		s := *u.rb.snap.Shared.SysV.SegmentOf(id)
 		u.rb.segments.Lock()
 		defer u.rb.segments.Unlock()
 		return -1, &s.ID, process.ProvideSegment(ctx, u.p.Frozen, s)

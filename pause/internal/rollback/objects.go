@@ -72,7 +72,7 @@ func (rb *Rollback) users(of snapshot.Uses) (out []job.Rank) {
 func (rb *Rollback) rollBackHeld(ctx context.Context, pl *filePlan, id int) error {
 	a, err := pl.openObject(id)
 	if err == nil && a == nil {
-		a, err = rb.snap.OpenClosed(id, pl.uses[id].Maps, rb.lost.has)
+		a, err = rb.snap.OpenClosed(ctx, id, pl.uses[id].Maps, rb.lost.has)
 	}
 	if err != nil {
 		return err

@@ -1,6 +1,9 @@
 package snapshot
 
 import (
+	"context"
+	"errors"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -48,7 +51,7 @@ func isOpenedByName(o *object.Object) bool {
 
 // OpenClosed gets access to an object that no process has open. It uses the name, which alone gives access to
 // the whole file, or else the mappings of ranks that are not lost. If lost is nil, the access is for reading.
-func (s *Snapshot) OpenClosed(id int, maps []MappingOf, lost func(job.Rank) bool) (*object.Access, error) {
+func (s *Snapshot) OpenClosed(ctx context.Context, id int, maps []MappingOf, lost func(job.Rank) bool) (*object.Access, error) {
 	o := s.Objects[id-1]
 	if isOpenedByName(o) {
 		mode := unix.O_RDWR
@@ -72,7 +75,22 @@ func (s *Snapshot) OpenClosed(id int, maps []MappingOf, lost func(job.Rank) bool
 			mapped = append(mapped, object.Mapping{Mapping: v.Mapping, In: q.Frozen})
 		}
 	}
-	return o.OpenMapped(s.Tree, s.Root(), mapped)
+	// An attachment with SHM_RDONLY cannot be made writable, although the program may have had others since.
+	suffices := func(m object.Mapping) bool { return lost == nil || m.Prot&unix.PROT_WRITE != 0 }
+	if o.Kind == image.ObjectSysV && !slices.ContainsFunc(mapped, suffices) {
+		return s.openSegment(ctx, id)
+	}
+	return o.OpenMapped(s.Root(), mapped)
+}
+
+// openSegment attaches the System V segment that object id is to the first process.
+func (s *Snapshot) openSegment(ctx context.Context, id int) (*object.Access, error) {
+	for _, q := range s.Tree.List() {
+		if q.Frozen != nil {
+			return s.Objects[id-1].OpenSegment(ctx, q.Frozen, s.Shared.SysV.SegmentOf(id))
+		}
+	}
+	return nil, errors.New("no process is left")
 }
 
 // A private mapping of a deleted file usually comes back as anonymous memory. That is wrong while the

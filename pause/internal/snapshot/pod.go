@@ -204,7 +204,7 @@ func (pc *podCapture) keepObject(ctx context.Context, id int, d *fdkind.Descript
 	if d != nil {
 		a, err = o.Reopen(pc.files.Sys, d)
 	} else {
-		a, err = pc.snap.OpenClosed(id, maps, nil)
+		a, err = pc.snap.OpenClosed(ctx, id, maps, nil)
 	}
 	if err == nil {
 		err = o.Keep(ctx, pc.snap.Memory, id, a, pc.snap.Executable(id) != nil, pc.cfg.Alone)

@@ -1,5 +1,6 @@
 // System V objects: a segment with a key that two processes share, one that
 // was removed and is mapped still, one that nobody has mapped; semaphores;
+// two that are writable only for a moment, of which one stays attached for reading;
 // queues with messages of several types. All of it changes at every step.
 #include "fixture.h"
 #include <string.h>
@@ -22,6 +23,19 @@ static int matches(unsigned char *p, int n, int s) {
   return 1;
 }
 
+// rewrite changes a segment whose permissions allow only reading otherwise.
+static void rewrite(int id, int s) {
+  struct shmid_ds ds;
+  need(shmctl(id, IPC_STAT, &ds) == 0 && (ds.shm_perm.mode & 0777) == 0400);
+  ds.shm_perm.mode = 0600;
+  need(shmctl(id, IPC_SET, &ds) == 0);
+  unsigned char *p = shmat(id, 0, 0);
+  need(p != (void *)-1 && (s == 0 || matches(p, 9000, s - 1)));
+  pattern(p, 9000, s);
+  ds.shm_perm.mode = 0400;
+  need(shmdt(p) == 0 && shmctl(id, IPC_SET, &ds) == 0);
+}
+
 int main(void) {
   int shared = shmget(0x4c414d, SIZE, IPC_CREAT | IPC_EXCL | 0600), gone = shmget(IPC_PRIVATE, 5000, 0600);
   int loose = shmget(0x4c414e, 9000, IPC_CREAT | 0640), sem = semget(0x51, 3, IPC_CREAT | 0600);
@@ -29,6 +43,9 @@ int main(void) {
   need(shared >= 0 && gone >= 0 && loose >= 0 && sem >= 0 && queue >= 0);
   unsigned char *a = shmat(shared, 0, 0), *b = shmat(shared, 0, SHM_RDONLY), *g = shmat(gone, 0, 0);
   need(a != (void *)-1 && b != (void *)-1 && g != (void *)-1 && shmctl(gone, IPC_RMID, 0) == 0);
+  int viewed = shmget(IPC_PRIVATE, 9000, 0400), sealed = shmget(IPC_PRIVATE, 9000, 0400);
+  unsigned char *view = shmat(viewed, 0, SHM_RDONLY);
+  need(view != (void *)-1 && sealed >= 0);
   pid_t kid = fork();
   if (kid == 0) { // answers every change of a[1] in a[2], by way of a semaphore
     struct sembuf owed[] = {{1, 5, 0}, {1, -5, SEM_UNDO}}; // its end adds 5
@@ -59,7 +76,10 @@ int main(void) {
     if (extra >= 0) need(shmctl(extra, IPC_RMID, 0) == 0 && semctl(extra, 0, GETVAL) < 0);
     extra = shmget(0x600 + s, 4096, IPC_CREAT | IPC_EXCL | 0600);
     need(extra >= 0);
+    rewrite(viewed, s);
+    rewrite(sealed, s);
     step(s);
+    need(matches(view, 9000, s));
     need(matches(b + 4096, SIZE - 4096, s) && matches(g, 5000, s + 1));
     l = shmat(loose, 0, SHM_RDONLY);
     need(l != (void *)-1 && matches(l, 9000, s + 2) && shmdt(l) == 0);
@@ -80,6 +100,7 @@ int main(void) {
   struct sembuf ask = {2, 1, 0};
   need(semop(sem, &ask, 1) == 0 && waitpid(kid, &status, 0) == kid && status == 0 && semctl(sem, 1, GETVAL) == 5);
   need(shmctl(shared, IPC_RMID, 0) == 0 && shmctl(loose, IPC_RMID, 0) == 0 && shmctl(extra, IPC_RMID, 0) == 0);
+  need(shmctl(viewed, IPC_RMID, 0) == 0 && shmctl(sealed, IPC_RMID, 0) == 0);
   need(semctl(sem, 0, IPC_RMID) == 0 && msgctl(queue, IPC_RMID, 0) == 0);
   printf("fine\n");
   return 0;
