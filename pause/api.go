@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/fileid"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/state/container"
 	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/internal/stream"
@@ -128,7 +129,7 @@ type Config struct {
 
 	// Lingered, if set, lets the ranks stay frozen after Resume until Write has read the memory for which the buffer
 	// has no room. It is called when they go on, with the time they stood, and must not call the Pod.
-	Lingered func(ctx context.Context, stood time.Duration) error
+	Lingered func(stood time.Duration)
 
 	// NoTracking copies and restores all memory every time, instead of only the dirty pages.
 	NoTracking bool
@@ -196,3 +197,6 @@ func (c *Config) undoesFirst() bool { return c.Undone != nil && c.Undo == nil }
 
 // StdioNames returns the External names of the standard streams, by descriptor number.
 func StdioNames() [3]string { return fdkind.StdioNames() }
+
+// IsServer reports whether a process serves a container's files, and so is never frozen.
+func IsServer(pid int) bool { return container.IsServer(pid) }

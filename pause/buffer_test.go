@@ -1,7 +1,6 @@
 package pause
 
 import (
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -140,14 +139,16 @@ func TestRestWithoutRoomGoesFirst(t *testing.T) {
 	pod, dir := withBudget(t, 40*mb, ranks...)
 	for e := job.Epoch(1); e <= 3; e++ {
 		var stored int64
-		pod.cfg.Lingered = func(context.Context, time.Duration) error {
+		pod.cfg.Lingered = func(time.Duration) {
 			files, err := filepath.Glob(dir.Path() + "/*/.pod0.tmp/p*")
 			for _, name := range files {
 				var st unix.Stat_t
 				err = errors.Join(err, unix.Stat(name, &st))
 				stored += st.Blocks * 512
 			}
-			return err
+			if err != nil {
+				t.Error(err)
+			}
 		}
 		mustCapture(t, pod, e, "held")
 		want := frozenMemory(t, pod)

@@ -12,7 +12,7 @@
 //	held:       Freeze -> CaptureSend -> CaptureRecv -> Write -> Commit -> Resume
 //	recovery:   Stop -> Rollback -> Release (survivors)
 //	            Adopt (pods that migrate/ rebuilt), then as any other
-//	other:      Suspend -> Continue; Preflight
+//	other:      Preflight
 //
 // Only the time between Freeze and Resume stalls the ranks. [Position.After] (order.go) says which step
 // is legal when; step.go adds epochs and actions (testdata/step). Both are pure. Repeating the last

@@ -2,6 +2,7 @@ package pause
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"os"
 	"strings"
@@ -18,14 +19,14 @@ func TestShareAfterFork(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := start(t, exe)
 			pod, dir := newPodBacked(t, sys, BackingCopy, p)
-			if err := pod.Suspend(testCtx(t)); err != nil { // to know the family
+			if err := freezeAll(testCtx(t), pod); err != nil { // to know the family
 				t.Fatal(err)
 			}
 			var pids []int
 			for _, q := range pod.tree.List() {
 				pids = append(pids, q.PID)
 			}
-			if err := pod.Continue(testCtx(t)); err != nil {
+			if err := pod.tree.Thaw(testCtx(t)); err != nil {
 				t.Fatal(err)
 			}
 			before := anonymous(t, pids)
@@ -65,4 +66,9 @@ func anonymous(t *testing.T, pids []int) (sum int) {
 		_ = f.Close()
 	}
 	return sum
+}
+
+func freezeAll(ctx context.Context, pod *Pod) error {
+	_, err := pod.tree.Freeze(ctx, 0)
+	return err
 }

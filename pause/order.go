@@ -14,7 +14,6 @@ const (
 	Torn       Phase = "torn"        // connections were left half-way (stream.ErrTorn): only a recovery follows
 	Stopped    Phase = "stopped"     // a recovery has begun
 	RolledBack Phase = "rolled-back" // restored, waiting for the release
-	Suspended  Phase = "suspended"
 )
 
 // Stalled reports whether the ranks are frozen for a checkpoint, and may resume if it is abandoned.
@@ -71,10 +70,6 @@ func (at Position) After(op podapi.Op) (next Position, ok bool) {
 		return Position{RolledBack, NoEpoch}, at.Phase == Stopped
 	case podapi.OpRelease:
 		return Position{Running, at.Image}, at.Phase == RolledBack
-	case podapi.OpSuspend:
-		return Position{Suspended, at.Image}, at.Phase == Running
-	case podapi.OpContinue:
-		return Position{Running, at.Image}, at.Phase == Suspended
 	case opAdopt:
 		return at, at == Position{Running, NoEpoch}
 	}

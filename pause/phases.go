@@ -1,6 +1,7 @@
 package pause
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,12 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	begin := time.Now()
 	limit := time.Duration(0) // a recovery waits
 	if e.Op == podapi.OpFreeze {
+		if err := p.tree.CheckSettled(); err != nil {
+			return err
+		}
 		limit = tree.StopLimit
+	} else {
+		p.tree.ForgetDeaths()
 	}
 	gone, err := p.tree.Freeze(ctx, limit)
 	r.LostRanks = gone
@@ -45,7 +51,7 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	if err == nil {
 		err = p.sharing.Mark(p.inventory)
 	}
-	if err != nil {
+	if err = p.blameDeath(err); err != nil {
 		return errors.Join(err, p.endStall(ctx))
 	}
 	mem, resident := p.pool.Begin(p.cfg.imageOf(e.Epoch))
@@ -54,6 +60,9 @@ func (p *Pod) freeze(ctx context.Context, e Event, r *Report) error {
 	return nil
 }
 
+// blameDeath returns the refusal for a frozen process that has been killed, or else err, which may follow from that.
+func (p *Pod) blameDeath(err error) error { return cmp.Or(p.tree.CheckAlive(), err) }
+
 // endStall closes our duplicates and resumes the ranks.
 func (p *Pod) endStall(ctx context.Context) error {
 	ctx = context.WithoutCancel(ctx)
@@ -61,7 +70,8 @@ func (p *Pod) endStall(ctx context.Context) error {
 	if p.tentative != nil {
 		p.tentative.Memory.LetGo(false)
 	}
-	return errors.Join(err, p.tree.Thaw(ctx), p.lingered(ctx))
+	defer p.lingered()
+	return errors.Join(err, p.tree.Thaw(ctx))
 }
 
 // captureSend captures everything but receive queues.
@@ -75,7 +85,7 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) (err error) {
 		return err
 	}
 	if err := p.tentative.CaptureSend(ctx, p.inventory, o, r.TimesMS); err != nil {
-		return err
+		return p.blameDeath(err)
 	}
 	r.Marks = p.marks()
 	return nil
@@ -85,14 +95,14 @@ func (p *Pod) captureSend(ctx context.Context, r *Report) (err error) {
 func (p *Pod) captureRecv(ctx context.Context, r *Report) error {
 	begin := time.Now()
 	if err := p.tentative.CaptureRecv(ctx, p.inventory); err != nil {
-		return err
+		return p.blameDeath(err)
 	}
 	r.Marks = p.marks()
 	r.TimesMS["recv_queues"] = timing.MS(time.Since(begin))
 	begin = time.Now()
 	var err error
 	if r.Bytes, r.Copied, r.Backing, err = p.tentative.Memory.Wait(); err != nil {
-		return err
+		return p.blameDeath(err)
 	}
 	r.Bytes += p.tentative.Scratch.Bytes()
 	r.TimesMS["copy"] = timing.MS(time.Since(begin))
@@ -116,6 +126,9 @@ func (p *Pod) thaw(ctx context.Context, e Event, a args, r *Report) error {
 	if errors.Is(unsettled, stream.ErrTorn) {
 		p.state.Phase = Torn
 		return unsettled
+	}
+	if e.Op == podapi.OpResume && p.tentative != nil && !p.state.Written { // all pods of the job have been read
+		unsettled = p.blameDeath(unsettled)
 	}
 	var err error
 	if snap := p.tentative; stand {

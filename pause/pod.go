@@ -235,18 +235,6 @@ func (p *Pod) Adopt(ctx context.Context, r *image.Reader, rec *stream.Record) er
 	return err
 }
 
-// Suspend freezes the ranks until Continue.
-func (p *Pod) Suspend(ctx context.Context) error {
-	_, err := p.do(ctx, Event{Op: podapi.OpSuspend}, args{})
-	return err
-}
-
-// Continue ends Suspend.
-func (p *Pod) Continue(ctx context.Context) error {
-	_, err := p.do(ctx, Event{Op: podapi.OpContinue}, args{})
-	return err
-}
-
 // EditedInputs names the inputs that were edited in place since the committed epoch. The processes may have read
 // the old bytes before they were put back, and would read the new ones now. Call it after Rollback or Adopt,
 // before they run. exempt has patterns for job.Exempt.

@@ -2,7 +2,6 @@ package pause
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"runtime"
 	"strings"
@@ -21,7 +20,7 @@ import (
 func scarce(t *testing.T, b Backing, p ...*program) (*Pod, *image.JobDir, *atomic.Int64) {
 	t.Helper()
 	pod, dir := newPodBacked(t, nil, b, p...)
-	pod.cfg.Lingered = func(context.Context, time.Duration) error { return nil }
+	pod.cfg.Lingered = func(time.Duration) {}
 	left := &atomic.Int64{}
 	left.Store(1 << 30)
 	newPool(pod, nil, func(...int) int64 { return left.Load() })

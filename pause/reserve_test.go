@@ -1,7 +1,6 @@
 package pause
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -61,7 +60,7 @@ func TestPodsShareMemory(t *testing.T) {
 		for range c.pods {
 			pod, _ := newPodBacked(t, nil, BackingCopy, start(t, exe, "16", "0"))
 			pod.cfg.ImagesInMemory = c.inMemory
-			pod.cfg.Lingered = func(context.Context, time.Duration) error { return nil }
+			pod.cfg.Lingered = func(time.Duration) {}
 			newPool(pod, limit, nil)
 			if _, err := pod.Freeze(testCtx(t), 1); err != nil {
 				t.Fatal(err)

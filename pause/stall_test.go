@@ -54,11 +54,11 @@ func BenchmarkStallRanks(b *testing.B) {
 // bytes a second.
 func suspendedCopy(b *testing.B, pod *Pod, mem *copier) float64 {
 	b.Helper()
-	if err := pod.Suspend(testCtx(b)); err != nil {
+	if err := freezeAll(testCtx(b), pod); err != nil {
 		b.Fatal(err)
 	}
 	took := mem.time()
-	if err := pod.Continue(testCtx(b)); err != nil {
+	if err := pod.tree.Thaw(testCtx(b)); err != nil {
 		b.Fatal(err)
 	}
 	return float64(len(mem.from)) / took.Seconds()

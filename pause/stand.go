@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/timing"
 )
 
@@ -14,7 +15,7 @@ import (
 // the marks that Resume brings, so it cannot be written before. They linger if the buffer has no room for
 // all that changed, until the image has read the rest. Any other step ends it.
 //
-// SIGSTOP would not do. Anybody may send SIGCONT, and programs notice it: orterun prints a line.
+// SIGSTOP would not do: anybody may send SIGCONT.
 
 // mustStand reports whether the tentative epoch has memory that is nowhere but in the frozen processes.
 func (p *Pod) mustStand() bool {
@@ -44,10 +45,11 @@ func (p *Pod) resumeRead(ctx context.Context, snap *keptEpoch) error {
 	if p.tentative != snap {
 		return nil // it was given up, which the Write reports
 	}
+	died := p.tree.CheckAlive()
 	if err := p.endLinger(ctx); err != nil {
 		return fmt.Errorf("resume the ranks: %w", err)
 	}
-	return nil
+	return died
 }
 
 // stopWaiting lets the ranks go on for good if no image of snap is coming: its Write has failed or was
@@ -79,12 +81,19 @@ func (p *Pod) afterLinger(e Event, acts []Action) []Action {
 }
 
 // lingered is called when the ranks are thawed.
-func (p *Pod) lingered(ctx context.Context) error {
+func (p *Pod) lingered() {
 	if !p.lingers() {
-		return nil
+		return
 	}
 	stood := time.Since(p.lingering)
 	p.lingering = time.Time{}
 	p.cfg.Log.Info().Float64("stood_ms", timing.MS(stood)).Msg("the ranks waited for their image")
-	return p.cfg.Lingered(ctx, stood)
+	p.cfg.Lingered(stood)
+}
+
+// BetweenSteps calls do while no step of p is under way. do may freeze processes that p does not hold, and thaws them.
+func (p *Pod) BetweenSteps(do func(freeze func(ctx context.Context, pids []int) (frozen []*proc.Frozen, hung []int)) error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return do(p.tree.FreezeEach)
 }

@@ -137,7 +137,7 @@ func TestEndWhileLingering(t *testing.T) {
 	pod, dir := withoutRoom(t, p)
 	mustCapture(t, pod, 1, "held")
 	kill(t, p)
-	if _, err := pod.Write(testCtx(t), 1, dir, image.Options{}, Extra{}); !errors.Is(err, kernel.ErrGone) {
+	if _, err := pod.Write(testCtx(t), 1, dir, image.Options{}, Extra{}); !errors.As(err, new(*Refusal)) || !strings.Contains(err.Error(), "killed") {
 		t.Errorf("write: %v", err)
 	}
 }

@@ -76,7 +76,7 @@ func (s State) done(e Event, there bool) bool {
 	switch e.Op {
 	case podapi.OpFreeze:
 		return there && e.Epoch == s.Tentative
-	case podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpStop, podapi.OpSuspend, podapi.OpContinue:
+	case podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpStop:
 		return there && s.fits(e)
 	case podapi.OpWrite:
 		return s.Written && s.fits(e) && s.Phase != Torn
@@ -157,14 +157,14 @@ func (s State) actions(e Event, to Position) []Action {
 		switch s.Phase {
 		case Running:
 			return []Action{ActFreeze}
-		case Suspended, RolledBack:
+		case RolledBack:
 			return nil // frozen already
 		}
 		return []Action{ActDropTentative}
 	}
 	return []Action{map[podapi.Op]Action{
 		podapi.OpCaptureSend: ActCaptureSend, podapi.OpCaptureRecv: ActCaptureRecv, podapi.OpResume: ActThaw, podapi.OpWrite: ActWrite,
-		podapi.OpRelease: ActRelease, podapi.OpSuspend: ActFreeze, podapi.OpContinue: ActThaw, opAdopt: ActAdopt,
+		podapi.OpRelease: ActRelease, opAdopt: ActAdopt,
 	}[e.Op]}
 }
 

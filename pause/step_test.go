@@ -90,7 +90,6 @@ func TestStepInvariants(t *testing.T) {
 	ops := []podapi.Op{
 		podapi.OpFreeze, podapi.OpCaptureSend, podapi.OpCaptureRecv, podapi.OpResume, podapi.OpWrite,
 		podapi.OpCommit, podapi.OpAbandon, podapi.OpStop, podapi.OpRollback, podapi.OpRelease,
-		podapi.OpSuspend, podapi.OpContinue,
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		s := State{Phase: Running}

@@ -24,12 +24,6 @@ func TestStepTable(t *testing.T) {
 		want []Action
 		then State
 	}{
-		"suspend":                             {at(Running, 1, 0, false), podapi.OpSuspend, 0, true, []Action{ActFreeze}, at(Suspended, 1, 0, false)},
-		"suspend again":                       {at(Suspended, 1, 0, false), podapi.OpSuspend, 0, true, nil, at(Suspended, 1, 0, false)},
-		"suspend a frozen one":                {at(FrozenAt, 1, 2, false), podapi.OpSuspend, 0, false, nil, State{}},
-		"continue":                            {at(Suspended, 1, 0, false), podapi.OpContinue, 0, true, []Action{ActThaw}, at(Running, 1, 0, false)},
-		"continue again":                      {at(Running, 1, 0, false), podapi.OpContinue, 0, true, nil, at(Running, 1, 0, false)},
-		"continue a stopped one":              {at(Stopped, 1, 0, false), podapi.OpContinue, 0, false, nil, State{}},
 		"adopt":                               {State{Phase: Running}, opAdopt, 4, true, []Action{ActAdopt}, State{Phase: Running, Committed: 4, Last: 4}},
 		"adopt, numbers stay":                 {State{Phase: Running, Last: 9}, opAdopt, 4, true, []Action{ActAdopt}, State{Phase: Running, Committed: 4, Last: 9}},
 		"adopt a stopped one":                 {at(Stopped, 1, 0, false), opAdopt, 4, false, nil, State{}},
@@ -68,7 +62,6 @@ func TestStepTable(t *testing.T) {
 		"write, torn":                         {at(Torn, 1, 2, false), podapi.OpWrite, 2, false, nil, State{}},
 		"freeze, torn":                        {at(Torn, 1, 0, false), podapi.OpFreeze, 3, false, nil, State{}},
 		"stop, torn":                          {at(Torn, 1, 2, false), podapi.OpStop, 1, true, []Action{ActDropTentative}, State{Phase: Stopped, Committed: 1, Last: 2}},
-		"stop a suspended one":                {at(Suspended, 1, 0, false), podapi.OpStop, 1, true, nil, at(Stopped, 1, 0, false)},
 		"stop again":                          {at(Stopped, 1, 0, false), podapi.OpStop, 1, true, nil, at(Stopped, 1, 0, false)},
 		"rollback":                            {at(Stopped, 2, 0, false), podapi.OpRollback, 2, true, []Action{ActRollback}, State{Phase: RolledBack, Committed: 2, Last: 2, At: 2}},
 		"rollback drops the tentative epoch":  {at(Stopped, 2, 3, true), podapi.OpRollback, 2, true, []Action{ActDropTentative, ActRollback}, back},

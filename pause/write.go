@@ -45,6 +45,9 @@ func (p *Pod) write(ctx context.Context, epoch job.Epoch, x Extra, dir *image.Jo
 		snap.reader, r = r, nil
 		err = snap.Settle(snap.reader)
 	}
+	if p.tentative == snap { // its processes may have been read only now
+		err = p.blameDeath(err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("pause: write epoch %d: %w", epoch, err)
 	}

@@ -105,6 +105,9 @@ func (l *Layer) Active() bool { return l.backend != nil }
 // Reap returns the next child of init that has ended; it is a pid1.Reaper.
 func (l *Layer) Reap() (pid int, status unix.WaitStatus, err error) { return l.tracer.Reap() }
 
+// GroupStopped is that of sigtrace.Tracer.
+func (l *Layer) GroupStopped(pid int) bool { return l.tracer.GroupStopped(pid) }
+
 // Interception precedes the start of each process; it is a pid1.Interception.
 func (l *Layer) Interception() (first []unix.SockFilter, attach func(pid int) error) {
 	if !l.Active() {

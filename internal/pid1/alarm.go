@@ -34,7 +34,7 @@ func (a *alarm) watch(fds []int) (err error) {
 }
 
 // stopAll stops all processes, unless the timer was rearmed since it expired.
-func (a *alarm) stopAll() error {
+func (a *alarm) stopAll(s *stopper) error {
 	var left unix.ItimerSpec
 	if err := unix.TimerfdGettime(a.fd, &left); err != nil {
 		return fmt.Errorf("alarm: %w", err)
@@ -42,5 +42,5 @@ func (a *alarm) stopAll() error {
 	if left.Value.Nano() > 0 {
 		return nil
 	}
-	return signalAll(unix.SIGSTOP)
+	return s.stop()
 }

@@ -210,12 +210,37 @@ func (c *Client) Start(ctx context.Context, s Spec, files ...*os.File) (Process,
 }
 
 // Signal sends a signal to every process of the namespace but init. It is not an error if there is
-// none.
+// none. SIGSTOP begins a Stop unless there is one, and SIGCONT ends it.
 //
 // Expected errors: ErrGone; ctx.Err(); *Error.
 func (c *Client) Signal(ctx context.Context, sig unix.Signal) error {
 	_, err := c.call(ctx, request{Op: opSignal, Signal: int(sig)})
 	return err
+}
+
+// DescribeStop returns the current Stop.
+//
+// Expected errors: ErrGone; ctx.Err(); *Error.
+func (c *Client) DescribeStop(ctx context.Context) (s Stop, err error) {
+	r, err := c.call(ctx, request{Op: opStop})
+	if err != nil {
+		return s, err
+	}
+	defer closeAll(r.fds)
+	if len(r.fds) != 1 {
+		return s, errors.New("answer without a memory file")
+	}
+	err = readFile(r.fds[0], &s)
+	return s, err
+}
+
+// EndStop ends a Stop whose processes the caller has continued. If init has stopped them again since it described s,
+// it does so once more, and the Stop goes on.
+//
+// Expected errors: ErrGone; ctx.Err(); *Error.
+func (c *Client) EndStop(ctx context.Context, s Stop) (ended bool, err error) {
+	r, err := c.call(ctx, request{Op: opEndStop, Serial: s.Serial})
+	return r.msg.Ended, err
 }
 
 // StopAt makes init send SIGSTOP, as Signal would, whenever the non-blocking timerfd(2) expires. A

@@ -34,12 +34,15 @@ type Interception func() (filter []unix.SockFilter, attach func(pid int) error)
 // Serve is the main loop of an init. It calls complete, which finishes the namespaces, and reports
 // readiness through the socket sock. Then it starts processes on request, reaps all that end, and
 // returns nil when the Client is gone. The processes outlive the Client, stopped, by the time that complete returns.
+// groupStopped reports whether a tracee of the Handler is in a group stop, which /proc does not show.
 //
 // Precondition: the process is pid 1 of its pid namespace, /proc is its own
 // after complete, and no other goroutine waits for children.
 //
 // Expected errors: not pid 1; those of complete, which are also sent to the Client.
-func Serve(ctx context.Context, sock int, complete func() (linger time.Duration, err error), handle Handler, next Reaper, intercept Interception) error {
+func Serve(ctx context.Context, sock int, complete func() (linger time.Duration, err error), handle Handler, next Reaper, intercept Interception,
+	groupStopped func(pid int) bool,
+) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if os.Getpid() != 1 {
@@ -73,14 +76,14 @@ func Serve(ctx context.Context, sock int, complete func() (linger time.Duration,
 	defer cancel()
 	asks := make(chan ask)
 	go readAsks(ctx, sock, asks) // ends with the socket, at the latest with the process
-	timer := alarm{rings: make(chan struct{})}
+	timer, stops := alarm{rings: make(chan struct{})}, &stopper{groupStopped: groupStopped}
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-children:
 		case <-timer.rings:
-			if err := timer.stopAll(); err != nil {
+			if err := timer.stopAll(stops); err != nil {
 				return err
 			}
 		case a := <-asks:
@@ -90,7 +93,7 @@ func Serve(ctx context.Context, sock int, complete func() (linger time.Duration,
 			if a.err == nil && a.req.Op == opAsk && handle != nil {
 				work := handleAsk(handle, a)
 				go work(sock) // ends with the process, if not before
-			} else if err := answer(sock, a, &timer, intercept); err != nil {
+			} else if err := answer(sock, a, &timer, stops, intercept); err != nil {
 				return err
 			}
 		}
@@ -164,7 +167,7 @@ func readAsks(ctx context.Context, sock int, asks chan<- ask) {
 }
 
 // answer carries one request out and closes its descriptors.
-func answer(sock int, a ask, timer *alarm, intercept Interception) error {
+func answer(sock int, a ask, timer *alarm, stops *stopper, intercept Interception) error {
 	if a.err != nil {
 		return a.err
 	}
@@ -173,7 +176,18 @@ func answer(sock int, a ask, timer *alarm, intercept Interception) error {
 	var fds []int
 	switch a.req.Op {
 	case opSignal:
-		m = failure(signalAll(unix.Signal(a.req.Signal)))
+		m = failure(stops.signal(unix.Signal(a.req.Signal)))
+	case opStop:
+		file, err := MemoryFile("stop", stops.describe())
+		if m = failure(err); err == nil {
+			defer func() { _ = file.Close() }() // the client has its copy
+			m.ID = a.req.ID
+			return send(sock, m, FD(file))
+		}
+	case opEndStop:
+		ended, err := stops.end(a.req.Serial)
+		m = failure(err)
+		m.Ended = ended
 	case opAlarm:
 		m = failure(timer.watch(a.fds))
 	case opClocks:

@@ -31,6 +31,9 @@ const (
 	opPIDs   op = "pids"   // the answer has the PIDs
 	opAlarm  op = "alarm"  // a timerfd: whenever it goes off, every process but init is stopped
 	opAsk    op = "ask"    // memory file with a question for the Handler; the answer is a memory file, too
+
+	opStop    op = "stop"     // the answer is a memory file with a Stop
+	opEndStop op = "end-stop" // the processes have been continued since the Stop with Serial
 )
 
 // request is a message to init.
@@ -39,6 +42,7 @@ type request struct {
 	Op      op     `json:"op"`
 	Signal  int    `json:"signal,omitempty"`
 	Offsets string `json:"offsets,omitempty"`
+	Serial  uint64 `json:"serial,omitempty"`
 }
 
 // message is a message from init: an answer, or a notification (ID 0).
@@ -50,6 +54,7 @@ type message struct {
 	Status uint32 `json:"status,omitempty"`
 	Error  string `json:"error,omitempty"` // with ID 0: why init gives up
 	Errno  int    `json:"errno,omitempty"`
+	Ended  bool   `json:"ended,omitempty"` // for opEndStop
 
 	PIDs procfs.PIDs `json:"pids,omitzero"`
 }

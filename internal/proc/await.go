@@ -29,6 +29,9 @@ func awaitStop(sys *kernel.Sys, pid, tid int, deadline time.Time) (unix.WaitStat
 	defer progress.Await(func() string { return progress.Thread(pid, tid) })()
 	count, inKernel := progress.Count(), kernelWork(tid, longestCall(pid))
 	for left := allowed - lookEvery; left > 0; { // counted in slices, so a suspension of the job takes nothing
+		if st, err := procfs.ReadThreadStat(tid); err == nil && st.State == 'Z' {
+			reapEnded(pid) // the kernel reports the end of a main thread last
+		}
 		if ws, err = sys.WaitStop(tid, time.Now().Add(min(left, lookEvery))); !errors.Is(err, kernel.ErrTimeout) {
 			return ws, err
 		}

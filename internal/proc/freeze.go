@@ -63,23 +63,28 @@ func reapThreads(pid int) (stop func()) {
 	done := make(chan struct{})
 	var reaper sync.WaitGroup
 	reaper.Go(func() {
-		var sys *kernel.Sys
 		for pause := time.Duration(0); ; {
 			select {
 			case <-done:
 				return
 			case <-time.After(max(pause, 50*time.Millisecond)):
 			}
-			tids, _ := procfs.Tasks(pid)                            //nolint:errcheck // it has ended
-			pause = time.Duration(len(tids)) * time.Millisecond / 4 // else the looks would slow the freeze down
-			for _, tid := range tids {
-				if st, err := procfs.ReadStatus(tid); err == nil && st.State == 'Z' && tid != pid {
-					_, _, _ = sys.TryWait(tid) //nolint:errcheck // fails if another process traces it
-				}
-			}
+			pause = time.Duration(reapEnded(pid)) * time.Millisecond / 4 // else the looks would slow the freeze down
 		}
 	})
 	return func() { close(done); reaper.Wait() }
+}
+
+// reapEnded reaps the seized threads of a process that have ended, but for the main thread. It returns how many it examined.
+func reapEnded(pid int) int {
+	var sys *kernel.Sys
+	tids, _ := procfs.Tasks(pid) //nolint:errcheck // it has ended
+	for _, tid := range tids {
+		if st, err := procfs.ReadStatus(tid); err == nil && st.State == 'Z' && tid != pid {
+			_, _, _ = sys.TryWait(tid) //nolint:errcheck // fails if another process traces it
+		}
+	}
+	return len(tids)
 }
 
 // deadlineOf returns ctx's deadline, or a default one. It moves with progress, so each wait asks anew.

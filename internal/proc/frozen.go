@@ -290,6 +290,9 @@ func (f *Frozen) stopAgain() error {
 	if !ForgetStop(f.Threads) {
 		return nil
 	}
+	for _, th := range f.Threads { // a thread takes its own signals first, and so no SIGCHLD for the same stop of a child
+		_ = unix.Tgkill(f.PID, th.TID, unix.SIGSTOP) // it may have been killed
+	}
 	return f.signal("stop again", unix.SIGSTOP)
 }
 

@@ -13,6 +13,7 @@ import (
 
 // stopped handles a stop of a tracee.
 func (t *Tracer) stopped(tid int, ws unix.WaitStatus) {
+	t.listening.Delete(tid)
 	if int(ws)>>16 == kernel.EventExec {
 		t.unthrottleAfterExec(tid)
 		t.forget(tid) // the caller has taken the id of the main thread, whose state is void
@@ -47,6 +48,7 @@ func (t *Tracer) stopped(tid int, ws unix.WaitStatus) {
 	case p.leaves(tid):
 		t.letGo(p, tid, ws)
 	case sig != unix.SIGTRAP:
+		t.listening.Store(tid, true)
 		_ = t.sys.StayStopped(tid)
 	case hidden || !t.hideStop(tid):
 		t.resume(tid, 0)
@@ -131,6 +133,7 @@ func (t *Tracer) forget(tid int) {
 		t.calls.drop(tid)
 	}
 	t.threads.Forget(tid)
+	t.listening.Delete(tid)
 	delete(t.delivered, tid)
 	delete(t.throttled, tid)
 }

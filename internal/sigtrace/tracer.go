@@ -33,6 +33,7 @@ type Tracer struct {
 	tid       int    // of its thread
 	bell      *kernel.Bell
 	served    sync.Map // thread id -> true; see Serves
+	listening sync.Map // thread id -> true, while it is in a group stop
 
 	mu     sync.Mutex
 	posted []func()
@@ -160,6 +161,15 @@ func (t *Tracer) leaveStop(tid int) bool {
 			t.stopped(tid, ws)
 		}
 	})
+}
+
+// GroupStopped reports whether a thread is traced, and stopped as by SIGSTOP. A nil Tracer traces none.
+func (t *Tracer) GroupStopped(tid int) bool {
+	if t == nil {
+		return false
+	}
+	_, stopped := t.listening.Load(tid)
+	return stopped
 }
 
 // Reap returns the next child of init that has ended, or pid 0. It waits for no child. Call it after every

@@ -98,6 +98,10 @@ func (s *Streams) LetGo(cookies []uint64) (err error) {
 	return err
 }
 
+// LetGoUnheld drops the guards of the connections that the last Scan of a Hosted pod has found in no process. Their
+// other ends can be captured only once they have seen the end of the stream.
+func (s *Streams) LetGoUnheld() error { return s.promoted.hosted.guards.dropMissing() }
+
 // Unread lists the guarded connections that have unread bytes, as /proc/PID/fd calls them.
 // The tables of the pod's network do not have them.
 func (s *Streams) Unread() (links []string) {

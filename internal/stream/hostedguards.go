@@ -37,7 +37,7 @@ type guardSet struct {
 	store    *fdstore.Store
 	files    map[uint64]*fdstore.File
 	doubtful map[uint64]time.Time // new guards, with their time, and those that a process has closed
-	stale    bool                 // all processes must be scanned
+	missing  []uint64             // those that a checkpoint has found in no process
 
 	scanning sync.Mutex // guards below; taken before mu
 	owners   []*owner   // the next in turn first
@@ -84,7 +84,17 @@ func (g *guardSet) has(inode uint64) bool {
 func (g *guardSet) noteMissing(inode uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.stale = g.stale || g.files[inode] != nil
+	if g.files[inode] != nil {
+		g.missing = append(g.missing, inode)
+	}
+}
+
+func (g *guardSet) dropMissing() error {
+	g.mu.Lock()
+	missing := g.missing
+	g.missing = nil
+	g.mu.Unlock()
+	return g.drop(missing)
 }
 
 func (g *guardSet) drop(inodes []uint64) (err error) {
@@ -110,8 +120,8 @@ func (g *guardSet) listClosed() []uint64 {
 	g.scanning.Lock()
 	defer g.scanning.Unlock()
 	g.mu.Lock()
-	empty, stale := len(g.files) == 0, g.stale
-	g.stale = false
+	empty, stale := len(g.files) == 0, len(g.missing) > 0 // of a checkpoint that has failed
+	g.missing = nil
 	g.mu.Unlock()
 	if empty {
 		g.owners, g.held = nil, nil

@@ -81,6 +81,9 @@ func (w *Witness) Interception() (first []unix.SockFilter, attach func(pid int) 
 // Reap returns the next child of init that has ended; it is a pid1.Reaper.
 func (w *Witness) Reap() (pid int, status unix.WaitStatus, err error) { return w.layer.Reap() }
 
+// GroupStopped reports whether a process that init traces is stopped as by SIGSTOP.
+func (w *Witness) GroupStopped(pid int) bool { return w.layer.GroupStopped(pid) }
+
 // prepareShow carries out Intercept.
 func (w *Witness) prepareShow(t *fileid.Table) error {
 	if !w.layer.Tried() {

@@ -131,7 +131,7 @@ func (s *supervisor) applyLease(ctx context.Context, a lease.Action) error {
 		if err := s.files.GoOn(files.ByLease); err != nil {
 			return err
 		}
-		return s.procs.Holds.Drop(ctx, launch.ByLease)
+		s.procs.Holds.Drop(launch.ByLease)
 	case lease.End:
 		if s.procs.AllEnded() {
 			return nil

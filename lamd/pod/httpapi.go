@@ -208,7 +208,7 @@ func (s *supervisor) postSignal(w http.ResponseWriter, r *http.Request) {
 	if sig := unix.Signal(x.Signal); sig == unix.SIGKILL { // as in endPod: other pods must not notice
 		s.lifelines.Announce(r.Context())
 		err = errors.Join(s.link.Cut(), s.procs.KillAll(r.Context()))
-		_ = s.procs.Holds.Drop(r.Context(), launch.ByPeer) // or pod-init is gone; a hold would delay the end of the output
+		s.procs.Holds.Drop(launch.ByPeer) // a hold would delay the end of the output
 	} else {
 		err = s.procs.Signal(sig)
 	}

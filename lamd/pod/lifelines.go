@@ -13,16 +13,12 @@ import (
 
 // newLifelines returns the lifelines of a pod. Only a hostLink connects them.
 func newLifelines(pod job.PodIndex, link podLink, holds func() *launch.Holds, log zerolog.Logger) *lifeline.Set {
-	report := func(err error) {
-		if err != nil && !errors.Is(err, launch.ErrGone) {
+	stop := func() {
+		if err := holds().Take(context.Background(), launch.ByPeer); err != nil && !errors.Is(err, launch.ErrGone) {
 			log.Warn().Err(err).Msg("ranks got no signal after the end of another pod")
 		}
 	}
-	return lifeline.New(lifeline.Config{
-		Pod: pod, Join: link.Join, Log: log,
-		Stop:     func() { report(holds().Take(context.Background(), launch.ByPeer)) },
-		Continue: func() { report(holds().Drop(context.Background(), launch.ByPeer)) },
-	})
+	return lifeline.New(lifeline.Config{Pod: pod, Join: link.Join, Log: log, Stop: stop, Continue: func() { holds().Drop(launch.ByPeer) }})
 }
 
 // hostLink is a link in the hosts' network, whose lifelines follow its address book.

@@ -60,12 +60,11 @@ func (s *supervisor) survey(ctx context.Context, base bulk.Version) (*bulk.Outli
 		return nil, err
 	}
 	defer s.consent.Continue()
-	s.procs.Holds.Freezing() // thawed needs to know of holds that end from now on
+	s.procs.Holds.Freezing()
 	if err := s.held(); err != nil {
 		return nil, err
 	}
-	o, err := s.engine.Survey(ctx, base)
-	return o, errors.Join(err, s.thawed(ctx))
+	return s.engine.Survey(ctx, base)
 }
 
 // postPages sends pages of the last outline. A failure cuts the stream short.
@@ -127,8 +126,8 @@ func (s *supervisor) stopStill(ctx context.Context, q podapi.PhaseRequest) (poda
 	s.left.Store(slices.Contains(q.Lost, s.spec.Placement.Pod))
 	if s.left.Load() {
 		s.lifelines.Close()
-	} else if err := s.lifelines.Dismiss(q.Lost, func() error { return s.procs.Holds.Drop(ctx, launch.ByPeer) }); err != nil {
-		return r, err
+	} else {
+		s.lifelines.Dismiss(q.Lost)
 	}
 	r.BookSum, r.Pairs = podapi.BookSum(s.link.Book(), q.Lost), true
 	return r, s.stopWrites(ctx)

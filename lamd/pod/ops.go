@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/engine/undo"
 	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
@@ -85,7 +86,8 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	case podapi.OpSuspend:
 		err = s.procs.Holds.Take(ctx, launch.ByUser)
 	case podapi.OpContinue:
-		err = s.procs.Holds.Drop(ctx, launch.ByUser)
+		s.procs.Holds.Drop(launch.ByUser)
+		s.procs.Holds.Await(ctx)
 	default:
 		err = fmt.Errorf("unknown op %q", q.Op)
 	}
@@ -101,19 +103,8 @@ func (s *supervisor) goOn() {
 	s.stdio.Resume()
 }
 
-// thawed is called when a checkpoint's freeze has ended, for whatever reason.
-func (s *supervisor) thawed(ctx context.Context) error {
-	return s.procs.Holds.Settle(context.WithoutCancel(ctx), false)
-}
-
 // lingered is called when ranks go on that have waited for their image.
-func (s *supervisor) lingered(ctx context.Context, stood time.Duration) error {
-	s.stood.Add(int64(stood))
-	if err := s.thawed(ctx); !errors.Is(err, launch.ErrGone) {
-		return err
-	}
-	return nil // no ranks are left to continue
-}
+func (s *supervisor) lingered(stood time.Duration) { s.stood.Add(int64(stood)) }
 
 // standStill stops PMI and input after the ranks were frozen.
 func (s *supervisor) standStill() {
@@ -163,11 +154,12 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch, live bool) (podapi
 	case s.consent.Unasked(): // the leader is about to learn of the program
 		return podapi.PhaseReply{}, fmt.Errorf("%w: %w", errUnasked, podapi.ErrRetry)
 	}
-	if err := s.procs.Calm(); err != nil && s.kept.Load() != nil { // any first epoch is better than none
-		return podapi.PhaseReply{}, fmt.Errorf("%w: %w", err, podapi.ErrRetry)
+	restless := s.procs.Calm()
+	if restless != nil && s.kept.Load() != nil { // any first epoch is better than none
+		return podapi.PhaseReply{}, fmt.Errorf("%w: %w", restless, podapi.ErrRetry)
 	}
 	s.frozen.Store(true)
-	if s.spec.Spec.HasHostConnections() {
+	if s.spec.Spec.HasHostConnections() && s.onHost == nil {
 		s.shield.Update() // lets go of connections that ranks have closed
 	}
 	freeze := s.engine.Freeze
@@ -179,19 +171,22 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch, live bool) (podapi
 		err = fmt.Errorf("%w: %w", errUnasked, podapi.ErrRetry)
 	}
 	if err != nil {
-		return r, errors.Join(err, s.thawed(ctx))
+		return r, err
 	}
 	if err = s.mpi.Started(ends); err == nil && s.consent.Unasked() { // it appeared while others were being stopped
 		err = errUnasked
 	}
-	if err == nil && s.onHost != nil {
-		err = s.onHost.FlushDatagrams(ctx)
+	if err == nil && restless == nil {
+		err = s.procs.Calm() // a process may have ended before it was frozen
 	}
-	if err == nil && (heldSince() || !s.lease.Valid()) {
+	if err == nil && s.onHost != nil { // no process has died, so the peers may see these connections end
+		err = errors.Join(s.engine.Streams().LetGoUnheld(), s.onHost.FlushDatagrams(ctx))
+	}
+	if err == nil && (heldSince(s.engine.Frozen()) || !s.lease.Valid()) {
 		err = errors.New("the ranks were suspended meanwhile")
 	}
 	if err != nil {
-		return podapi.PhaseReply{}, errors.Join(fmt.Errorf("%w: %w", err, podapi.ErrRetry), s.engine.Abandon(context.WithoutCancel(ctx), e), s.thawed(ctx))
+		return podapi.PhaseReply{}, errors.Join(fmt.Errorf("%w: %w", err, podapi.ErrRetry), s.engine.Abandon(context.WithoutCancel(ctx), e))
 	}
 	s.standStill()
 	r.Pairs = true
@@ -242,7 +237,6 @@ func (s *supervisor) resume(ctx context.Context, q podapi.PhaseRequest) (podapi.
 		s.consent.ContinueLater()
 		s.goOn()
 	case err == nil:
-		err = s.thawed(ctx)
 		s.goOn()
 	case errors.Is(err, stream.ErrTorn):
 		s.events.Add(podapi.Event{Kind: record.Torn, Text: stream.ErrTorn.Error()})
@@ -313,7 +307,7 @@ func (s *supervisor) commit(ctx context.Context, e, oldest job.Epoch) (r podapi.
 
 // GiveUp implements phase.Work.
 func (s *supervisor) GiveUp(ctx context.Context, e job.Epoch) error {
-	err := errors.Join(s.engine.Abandon(ctx, e), s.thawed(ctx))
+	err := s.engine.Abandon(ctx, e)
 	s.tentative = nil
 	s.stdio.Abandon()
 	s.goOn()
@@ -328,8 +322,7 @@ func (s *supervisor) Renamed(h podapi.Header) {
 	s.events.SetIncarnation(h.Incarnation)
 }
 
-// stop freezes the ranks of a survivor. Ranks that a user suspended are continued first: their
-// memory is rolled back anyway, and they are stopped again after the release.
+// stop freezes the ranks of a survivor. Those that a user has suspended are stopped again by the release.
 func (s *supervisor) stop(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	if q.Live {
 		return s.stopStill(ctx, q)
@@ -338,15 +331,16 @@ func (s *supervisor) stop(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 	if !s.lease.Valid() {
 		return podapi.PhaseReply{}, launch.ErrUnleased
 	}
-	if err := s.procs.Holds.Lift(ctx); err != nil {
-		return podapi.PhaseReply{}, err
-	}
-	r, err := s.engine.Stop(ctx)
+	var r podapi.PhaseReply
+	err := s.procs.Holds.FreezeHeld(ctx, func() (_ []*proc.Frozen, err error) {
+		if r, err = s.engine.Stop(ctx); err != nil {
+			return nil, err
+		}
+		s.standStill()
+		s.lifelines.Dismiss(q.Lost)
+		return s.engine.Frozen(), nil
+	})
 	if err != nil {
-		return r, errors.Join(err, s.procs.Holds.Again(ctx))
-	}
-	s.standStill()
-	if err := s.lifelines.Dismiss(q.Lost, func() error { return s.procs.Holds.DropFrozen(ctx, launch.ByPeer) }); err != nil {
 		return r, err
 	}
 	r.LostRanks = append(r.LostRanks, s.endedSince()...)
@@ -487,14 +481,18 @@ func (s *supervisor) release(ctx context.Context, e job.Epoch, suspended bool) (
 	if e == 0 {
 		return podapi.PhaseReply{}, s.startAgain(ctx)
 	}
-	over, still := s.procs.Exits(), s.procs.Holds.Any()
-	if err := s.tellBack(ctx, still); err != nil {
-		return podapi.PhaseReply{}, err // the ranks stay frozen, and the leader has the pod rebuilt
-	}
-	if err := s.files.GoOn(files.ByRecovery); err != nil {
-		return podapi.PhaseReply{}, err
-	}
-	r, err := s.engine.Release(ctx, still)
+	over := s.procs.Exits()
+	var r podapi.PhaseReply
+	err := s.procs.Holds.Release(ctx, s.engine.Frozen(), func(still bool) (err error) {
+		if err := s.tellBack(ctx, still); err != nil {
+			return err // the ranks stay frozen, and the leader has the pod rebuilt
+		}
+		if err := s.files.GoOn(files.ByRecovery); err != nil {
+			return err
+		}
+		r, err = s.engine.Release(ctx, still)
+		return err
+	})
 	if err != nil {
 		return r, err
 	}
@@ -503,7 +501,6 @@ func (s *supervisor) release(ctx context.Context, e job.Epoch, suspended bool) (
 	for i := range over {
 		s.events.Add(podapi.Event{Kind: record.Exit, Rank: over[i].Rank, Exit: &over[i]})
 	}
-	err = s.procs.Holds.Settle(ctx, still)
 	s.goOn()
-	return r, err
+	return r, nil
 }

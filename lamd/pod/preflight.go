@@ -49,15 +49,14 @@ func (s *supervisor) preflight(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	defer s.consent.Continue()
-	s.procs.Holds.Freezing() // thawed needs to know of holds that end from now on
+	s.procs.Holds.Freezing()
 	if !s.lease.Valid() {
 		return nil, launch.ErrUnleased
 	}
 	if s.spec.Spec.HasHostConnections() {
 		s.shield.Update() // as before a checkpoint
 	}
-	found, err := s.engine.Preflight(ctx)
-	return found, errors.Join(err, s.thawed(ctx))
+	return s.engine.Preflight(ctx)
 }
 
 // checkImage refuses an image that could not be restored. With --preflight the first one is rebuilt on trial.

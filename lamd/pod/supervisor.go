@@ -42,6 +42,7 @@ import (
 	"github.com/lampause/lampause/lamd/pod/phase"
 	"github.com/lampause/lampause/lamd/pod/record"
 	"github.com/lampause/lampause/lamd/pod/stdio"
+	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/wishes"
 )
 
@@ -146,7 +147,7 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 		Spec:      &s.spec.Spec, Local: spec.Placement.Ranks, Node: spec.Node, Owner: owner, Hostname: spec.Book[i].Hostname, TmpDir: spec.TmpDir,
 		LogPath: filepath.Join(dir, logFile), Hosts: hostsOf(&spec), Given: s.givenTo, Files: s.filesOf(&spec, &scope), Hears: consent.Name, Log: s.log,
 		Alarm: func() (*os.File, error) { return s.lease.Alarm() }, Overdue: s.overdue, Warn: func(text string) { s.events.Warn(text) }, Shared: sharedNetwork(s),
-		Calls: s.accepts.calls,
+		Calls: s.accepts.calls, IsServer: pause.IsServer,
 	})
 	s.files = files.New(files.Config{
 		Spec: &s.spec.Spec, Node: spec.Node, First: spec.Placement.Pod == 0, Witness: s.procs.Files, Leased: func() bool { return s.lease.Valid() }, Log: s.log,
@@ -265,6 +266,7 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	g.Go(func() error { return s.watchBacklog(ctx) })
 	g.Go(func() error { return s.phases.Watch(ctx) })
 	g.Go(func() error { return s.keepLease(ctx) })
+	g.Go(func() error { return s.procs.Holds.Run(ctx, s.engine.BetweenSteps) })
 	g.Go(func() error { return s.watchInput(ctx) })
 	g.Go(func() error { return s.watchDir(ctx) })
 	g.Go(func() error { return s.files.Watch(ctx) })

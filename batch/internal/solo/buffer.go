@@ -48,9 +48,8 @@ func (b *buffer) watch(pod *pause.Pod) {
 }
 
 // noteStood is pause.Config.Lingered.
-func (b *buffer) noteStood(_ context.Context, stood time.Duration) error {
+func (b *buffer) noteStood(stood time.Duration) {
 	b.stood.Add(int64(stood))
-	return nil
 }
 
 // endStall is called after each capture, also one that has failed. b may be nil.

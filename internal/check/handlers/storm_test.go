@@ -52,7 +52,7 @@ func serveRedirected(ctx context.Context) error {
 	setUp := func() (time.Duration, error) {
 		return 0, errors.Join(kernel.CloseOnExecFrom(socket), unix.Mount("proc", "/proc", "proc", 0, ""))
 	}
-	return pid1.Serve(ctx, socket, setUp, w.Handle, w.Reap, w.Interception)
+	return pid1.Serve(ctx, socket, setUp, w.Handle, w.Reap, w.Interception, w.GroupStopped)
 }
 
 // onBackends runs a test with each backend. Notifications work differently where signals can interrupt them.

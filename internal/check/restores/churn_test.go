@@ -2,7 +2,6 @@ package restores
 
 import (
 	"bytes"
-	"context"
 	"math/rand/v2"
 	"os"
 	"strings"
@@ -65,7 +64,7 @@ func newChurner(t *testing.T, flags ...string) *churner {
 func (c *churner) keepBy(b pause.Backing, budget int64) {
 	c.tune = func(cfg *pause.Config) {
 		cfg.Backing, cfg.Budget = b, budget
-		cfg.Lingered = func(context.Context, time.Duration) error { return nil }
+		cfg.Lingered = func(time.Duration) {}
 	}
 }
 

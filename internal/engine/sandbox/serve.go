@@ -81,7 +81,7 @@ func Serve(ctx context.Context) error {
 		}
 		return s.Linger, err
 	}
-	if err := pid1.Serve(life, socketFD, setUp, files.Handle, files.Reap, files.Interception); err != nil {
+	if err := pid1.Serve(life, socketFD, setUp, files.Handle, files.Reap, files.Interception, files.GroupStopped); err != nil {
 		return fmt.Errorf("init: %w", err)
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/lampause/lampause/internal/kernel"
 )
@@ -44,6 +45,9 @@ type Status struct {
 
 // Inner returns the innermost pid: the one the process itself sees.
 func (s *Status) Inner() int { return innermost(s.NSPid) }
+
+// StopPending reports whether a SIGSTOP is queued for the thread or its process.
+func (s *Status) StopPending() bool { return (s.SigPnd|s.ShdPnd)>>(syscall.SIGSTOP-1)&1 != 0 }
 
 // InnerGroup and InnerSession return process group and session as the process sees
 // them, 0 when they are outside of its namespace.

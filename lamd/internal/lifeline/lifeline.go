@@ -111,9 +111,8 @@ func (s *Set) Follow(book []job.PodAddress) (err error) {
 	return nil
 }
 
-// Dismiss forgets the present builds of the pods that a recovery replaces. Unless other pods are lost, too, it calls release,
-// which takes the place of Continue.
-func (s *Set) Dismiss(replaced []job.PodIndex, release func() error) error {
+// Dismiss forgets the present builds of the pods that a recovery replaces. Unless other pods are lost, too, it calls Continue.
+func (s *Set) Dismiss(replaced []job.PodIndex) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for mac, pod := range s.pods {
@@ -124,10 +123,9 @@ func (s *Set) Dismiss(replaced []job.PodIndex, release func() error) error {
 			s.lines[pod].close()
 		}
 	}
-	if len(s.lost) > 0 {
-		return nil
+	if len(s.lost) == 0 {
+		s.cfg.Continue()
 	}
-	return release()
 }
 
 // Announce reports this pod as lost, waits a moment until its neighbours have stopped, and calls Close.

@@ -108,9 +108,8 @@ func TestLossStopsAllPods(t *testing.T) {
 	j.awaitAll(j.pods[2:], "told of both", func(p *testPod) bool { return p.stops.Load() == 2 })
 	for lost := range job.PodIndex(2) {
 		for _, p := range j.pods[2:] {
-			released := false
-			formattest.Must(t, p.Dismiss([]job.PodIndex{lost}, func() error { released = true; return nil }))
-			if released != (lost == 1) {
+			p.Dismiss([]job.PodIndex{lost})
+			if released := !p.stopped.Load(); released != (lost == 1) {
 				t.Fatalf("after the replacement of pod %d, pod %d is released: %v", lost, p.cfg.Pod, released)
 			}
 		}
@@ -120,7 +119,7 @@ func TestLossStopsAllPods(t *testing.T) {
 func TestPlannedEndsStopNobody(t *testing.T) {
 	j := startJob(t, 3, time.Hour)
 	j.pods[0].Close()
-	formattest.Must(t, j.pods[1].Dismiss([]job.PodIndex{2}, func() error { return nil }))
+	j.pods[1].Dismiss([]job.PodIndex{2})
 	for _, p := range j.pods {
 		for _, l := range p.lines {
 			<-l.done

@@ -40,13 +40,13 @@ type Config struct {
 	Pod       podapi.PodSpec
 	Ranks     func() []Rank
 	Processes Processes
-	Lingered  func(ctx context.Context, stood time.Duration) error // as in pause.Config
-	Guard     func() process.Guard                                 // likewise
-	Undone    func(path string) bool                               // likewise
-	Scratch   *scratch.Tracker                                     // likewise
-	Overdue   func() bool                                          // the lease ran out so long ago that the pod may have been replaced
-	Hosts     stream.Hosts                                         // for a job whose connections are promoted
-	Promotes  func(pid int) bool                                   // whose connections these are; nil for all processes
+	Lingered  func(stood time.Duration) // as in pause.Config
+	Guard     func() process.Guard      // likewise
+	Undone    func(path string) bool    // likewise
+	Scratch   *scratch.Tracker          // likewise
+	Overdue   func() bool               // the lease ran out so long ago that the pod may have been replaced
+	Hosts     stream.Hosts              // for a job whose connections are promoted
+	Promotes  func(pid int) bool        // whose connections these are; nil for all processes
 	Log       zerolog.Logger
 
 	// Hosted makes the streams of a pod without a network namespace.
@@ -261,6 +261,11 @@ func (e *Engine) Frozen() []*proc.Frozen {
 		return e.rebuilt.pod.Processes.Frozen()
 	}
 	return pause.Frozen(e.pod)
+}
+
+// BetweenSteps is that of pause.Pod. Safe from any goroutine.
+func (e *Engine) BetweenSteps(do func(freeze func(context.Context, []int) (frozen []*proc.Frozen, hung []int)) error) error {
+	return e.pod.BetweenSteps(do)
 }
 
 // Returned describes the rollback or restore that has just succeeded.

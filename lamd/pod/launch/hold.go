@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/internal/wait"
 )
 
@@ -23,25 +24,28 @@ const (
 	ByPeer  Holder = "peer" // another pod has died, and the ranks must not see their connections end
 )
 
-// Holds stops the ranks for as long as there is a Holder.
+// Holds stops the ranks for as long as there is a Holder, and they notice only the time.
 //
-// It uses SIGSTOP and SIGCONT, sent by pod-init to everything in its pid namespace,
-// and not ptrace: it must work while the tracer is busy or stuck, it must cover
-// processes that the tracer does not know (children of ranks), and it must last. A
-// rank that spins is stopped at its next return to user space, at the latest by the
-// timer tick, like any process. Frozen copies of ranks are not affected, as they
-// never run. A program notices as much as of Ctrl-Z: EINTR from some calls, and
-// SIGCONT if it asks for it. Safe for concurrent use.
+// It uses SIGSTOP, sent by pod-init to everything in its pid namespace, and not ptrace: it must work while the
+// tracer is busy or stuck, it must cover processes that the tracer does not know, and it must last. A rank that spins
+// is stopped at its next return to user space. Run ends the stop (continue.go). Safe for concurrent use.
 type Holds struct {
-	signal  func(context.Context, unix.Signal) error
-	overdue func() bool // as in Config
+	procs *Processes
+	wake  chan struct{} // makes Run look
+
+	// turn is held while processes are continued, or released by a recovery. It is taken before mu.
+	turn   sync.Mutex
+	helped uint64 // the last pid1.Stop that has ended for all but the engine's processes; guarded by turn
 
 	mu     sync.Mutex // guards below, and the order of signals
 	set    map[Holder]bool
-	lately bool // a holder was dropped since Freezing or Settle
+	lately bool // there was a holder since Freezing
 	// asleep means that nothing runs in the pod yet, so pod-init is not asked to send signals. It
 	// could not answer while it waits for the file server of a program or its directory.
-	asleep bool
+	asleep  bool
+	stopped bool         // the processes may have had a SIGSTOP of ours that is not undone
+	stay    map[int]bool // those that the job itself has stopped; nil until that is known for this stop
+	frozen  []int        // likewise, among those that the engine has frozen
 }
 
 // signalTimeout bounds the sending of a signal through pod-init.
@@ -55,73 +59,50 @@ func (h *Holds) Take(ctx context.Context, who Holder) error {
 	return h.send(ctx, unix.SIGSTOP)
 }
 
-// Drop removes a holder, and lets the ranks go on if it was the last.
-func (h *Holds) Drop(ctx context.Context, who Holder) error {
+// Note adds a holder without a signal, before Release or the start of the ranks.
+func (h *Holds) Note(who Holder) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.set[who] {
-		return nil
-	}
-	if len(h.set) == 1 {
-		if err := h.send(ctx, unix.SIGCONT); err != nil {
-			return err
-		}
-	}
+	h.add(who)
+}
+
+func (h *Holds) add(who Holder) { h.set[who], h.stopped, h.lately = true, true, true }
+
+// Drop removes a holder. If it was the last, the ranks soon go on.
+func (h *Holds) Drop(who Holder) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	delete(h.set, who)
-	h.lately = true
-	return nil
+	h.wakeRun()
+}
+
+func (h *Holds) wakeRun() {
+	select {
+	case h.wake <- struct{}{}:
+	default:
+	}
 }
 
 // admit lets the first processes of the pod run; they were started stopped. If there are holders,
 // the processes stay stopped until the last is dropped: they must not see the pod without its
 // network, nor compute without a lease.
 func (h *Holds) admit(ctx context.Context) error {
+	h.turn.Lock()
+	defer h.turn.Unlock()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.asleep = false; len(h.set) > 0 {
-		return nil
+	h.asleep, h.stopped, h.stay = false, h.held(), nil
+	if h.stopped {
+		h.stay = map[int]bool{}
+		return h.send(ctx, unix.SIGSTOP)
 	}
-	return h.send(ctx, unix.SIGCONT)
+	return h.send(ctx, unix.SIGCONT) // they have no handlers yet
 }
 
-func (h *Holds) add(who Holder) {
-	if h.set == nil {
-		h.set = map[Holder]bool{}
-	}
-	h.set[who] = true
-}
+// held reports whether the ranks have to stay stopped. The alarm of pod-init precedes the holder ByLease.
+func (h *Holds) held() bool { return len(h.set) > 0 || h.unleased() }
 
-// Lift lets the ranks go on although they are held, for an operation that
-// freezes them in its own way; Again stops them afterwards. Ranks that are held ByPeer stay stopped.
-//
-// Expected errors: ErrUnleased; those of pod-init.
-func (h *Holds) Lift(ctx context.Context) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.unleased() {
-		return ErrUnleased
-	}
-	if len(h.set) == 0 || h.set[ByPeer] {
-		return nil
-	}
-	return h.send(ctx, unix.SIGCONT)
-}
-
-// DropFrozen is Drop and Lift for ranks that are frozen for a rollback. The rollback discards their SIGCONT, so that
-// they notice nothing.
-func (h *Holds) DropFrozen(ctx context.Context, who Holder) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !h.set[who] {
-		return nil
-	}
-	if err := h.send(ctx, unix.SIGCONT); err != nil {
-		return err
-	}
-	delete(h.set, who)
-	h.lately = h.unleased() // then no signal was sent
-	return nil
-}
+func (h *Holds) unleased() bool { return h.procs.cfg.Overdue != nil && h.procs.cfg.Overdue() }
 
 // Continuing calls f, which continues ranks in its own way, unless their lease has run out.
 //
@@ -138,69 +119,73 @@ func (h *Holds) Continuing(f func() error) error {
 // ErrUnleased refuses to continue ranks.
 var ErrUnleased = fmt.Errorf("the lease of the pod has run out: %w", podapi.ErrRetry)
 
-func (h *Holds) unleased() bool { return h.overdue != nil && h.overdue() }
-
-// Note adds a holder without a signal: the ranks are stopped already, or will be before they execute
-// anything.
-func (h *Holds) Note(who Holder) {
+// Freezing is called before the engine freezes the ranks, and the returned function with what it has frozen. That reports
+// whether they were held meanwhile: an image would keep them stopped, and nothing would continue them.
+func (h *Holds) Freezing() (held func([]*proc.Frozen) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.add(who)
-}
-
-// Again stops the ranks if there is a holder.
-func (h *Holds) Again(ctx context.Context) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if len(h.set) == 0 {
-		return nil
+	if h.lately = h.stopped; !h.stopped {
+		h.frozen = nil
 	}
-	return h.send(ctx, unix.SIGSTOP)
-}
-
-// Freezing is called before the ranks are frozen for a checkpoint. The returned function reports whether
-// they were held since then: an image would keep them stopped, and nothing would continue them.
-func (h *Holds) Freezing() (held func() bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.lately = false
-	return func() bool {
+	return func(frozen []*proc.Frozen) bool {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		return h.lately || len(h.set) > 0
+		if h.lately || h.unleased() {
+			return true
+		}
+		h.frozen = stoppedAmong(frozen)
+		return false
 	}
 }
 
-// Settle stops or continues the ranks after a freeze, according to the current holders, which may
-// have changed meanwhile; stopped means that they were left stopped. A tracer passes a SIGSTOP on
-// when it detaches, possibly after the SIGCONT that was meant to end the stop.
-func (h *Holds) Settle(ctx context.Context, stopped bool) error {
+// stoppedAmong returns the processes that will be in a group stop after their thaw.
+func stoppedAmong(frozen []*proc.Frozen) (pids []int) {
+	for _, f := range frozen {
+		if f.GroupStop != 0 || f.StopBy != 0 {
+			pids = append(pids, f.PID)
+		}
+	}
+	return pids
+}
+
+// Release calls release, which lets the frozen processes of a recovery go; with still, it must leave them stopped.
+//
+// Expected errors: those of release and of pod-init.
+func (h *Holds) Release(ctx context.Context, frozen []*proc.Frozen, release func(still bool) error) error {
+	h.turn.Lock()
+	defer h.turn.Unlock()
+	defer h.wakeRun()
 	h.mu.Lock()
-	defer h.mu.Unlock()
-	stopped, h.lately = stopped || h.lately, false
-	switch {
-	case len(h.set) > 0:
-		return h.send(ctx, unix.SIGSTOP) // also children that are no ranks
-	case stopped:
-		return h.send(ctx, unix.SIGCONT)
+	h.frozen, h.stay = stoppedAmong(frozen), nil
+	still, err := h.stopped, error(nil)
+	if still {
+		h.stay = map[int]bool{}
+		for _, pid := range h.frozen {
+			h.stay[pid] = true
+		}
+		err = h.send(ctx, unix.SIGSTOP)
 	}
-	return nil
+	h.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	return release(still)
 }
 
-// Any reports whether there is a holder.
+// Any reports whether there is a holder, or the ranks have not gone on since the last one.
 func (h *Holds) Any() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return len(h.set) > 0
+	return h.stopped
 }
 
 func (h *Holds) send(ctx context.Context, sig unix.Signal) error {
-	if h.asleep || sig == unix.SIGCONT && h.unleased() { // the alarm does not ring twice; dropping ByLease continues them
+	if h.asleep {
 		return nil
 	}
 	ctx, cancel := wait.WithTimeout(ctx, signalTimeout)
 	defer cancel()
-	if err := h.signal(ctx, sig); err != nil {
+	if err := h.procs.signalAll(ctx, sig); err != nil {
 		return fmt.Errorf("signal %v to the pod: %w", sig, err)
 	}
 	return nil

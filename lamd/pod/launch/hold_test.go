@@ -3,56 +3,83 @@ package launch
 import (
 	"context"
 	"errors"
-	"slices"
+	"sync/atomic"
 	"testing"
 
-	"golang.org/x/sys/unix"
+	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/job"
 )
 
-// TestHeldUntilTheRelease: ranks that a recovery leaves stopped go on when their holder has let go
-// of them meanwhile, and others stop for one that has come.
-func TestHeldUntilTheRelease(t *testing.T) {
-	var sent []unix.Signal
-	h := &Holds{signal: func(_ context.Context, s unix.Signal) error { sent = append(sent, s); return nil }}
-	do := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	h.Note(ByLease)
-	stopped := h.Any()
-	do(h.Drop(t.Context(), ByLease)) // the ranks are frozen: it is lost on them
-	do(h.Settle(t.Context(), stopped))
-	do(h.Settle(t.Context(), h.Any()))
-	stopped = h.Any()
-	h.Note(ByUser)
-	do(h.Settle(t.Context(), stopped))
-	if want := []unix.Signal{unix.SIGCONT, unix.SIGCONT, unix.SIGSTOP}; !slices.Equal(sent, want) {
-		t.Errorf("sent %v, want %v", sent, want)
+// freezeAtOnce stands for an engine that has nothing else to do.
+func freezeAtOnce(t *testing.T) func(func(Freezer) error) error {
+	return func(do func(Freezer) error) error {
+		tracer := proc.NewTracer(nil)
+		defer tracer.Close()
+		return do(func(ctx context.Context, pids []int) (frozen []*proc.Frozen, hung []int) {
+			for _, pid := range pids {
+				if f, err := tracer.Freeze(ctx, pid); err == nil {
+					frozen = append(frozen, f)
+				} else {
+					t.Log(err)
+				}
+			}
+			return frozen, nil
+		})
 	}
 }
 
-// TestNoContinueWithoutALease: pod-init has stopped the ranks at its alarm, and the supervisor is about to
-// take ByLease. Nothing continues them in between; they go on when that holder is dropped.
-func TestNoContinueWithoutALease(t *testing.T) {
-	var sent []unix.Signal
-	overdue, ctx := true, t.Context()
-	h := &Holds{signal: func(_ context.Context, s unix.Signal) error { sent = append(sent, s); return nil }, overdue: func() bool { return overdue }}
-	h.Note(ByUser)
-	for _, err := range []error{h.Lift(ctx), h.Continuing(func() error { return nil })} {
-		if !errors.Is(err, ErrUnleased) {
-			t.Errorf("continued: %v", err)
+func spinningRanks(t *testing.T, overdue *atomic.Bool) *Processes {
+	p, _ := twoRanks(t, "/bin/sh", "-c", "while :; do :; done")
+	p.cfg.Overdue = overdue.Load
+	formattest.Must(t, p.Launch(t.Context(), nothing, func(job.Rank) {}))
+	return p
+}
+
+// A hold that comes and goes while the engine has the ranks frozen ends after their thaw.
+func TestHoldWithinAFreeze(t *testing.T) {
+	progtest.InNamespace(t, func(t *testing.T) {
+		p, tracer := spinningRanks(t, new(atomic.Bool)), proc.NewTracer(nil)
+		defer tracer.Close()
+		heldSince := p.Holds.Freezing()
+		var frozen []*proc.Frozen
+		for _, r := range p.Ranks() {
+			f, err := tracer.Freeze(t.Context(), r.PID)
+			formattest.Must(t, err)
+			frozen = append(frozen, f)
 		}
-	}
-	if err := errors.Join(h.Drop(ctx, ByUser), h.Settle(ctx, true), h.admit(ctx), h.Take(ctx, ByLease)); err != nil {
-		t.Fatal(err)
-	}
-	overdue = false
-	if err := h.Drop(ctx, ByLease); err != nil {
-		t.Fatal(err)
-	}
-	if want := []unix.Signal{unix.SIGSTOP, unix.SIGCONT}; !slices.Equal(sent, want) {
-		t.Errorf("sent %v, want %v", sent, want)
-	}
+		formattest.Must(t, p.Holds.Take(t.Context(), ByLease))
+		if p.Holds.Drop(ByLease); !heldSince(frozen) || !p.Holds.Any() {
+			t.Error("a checkpoint would not learn of the hold")
+		}
+		formattest.Must(t, thawAll(t.Context(), frozen))
+		if p.Holds.Await(t.Context()); p.Holds.Any() {
+			t.Error("the hold goes on")
+		}
+		awaitState(t, p, 'R')
+	})
+}
+
+// pod-init has stopped the ranks at its alarm, and the supervisor is about to take ByLease. Nothing continues them in
+// between; they go on when that holder is dropped.
+func TestNoContinueWithoutALease(t *testing.T) {
+	progtest.InNamespace(t, func(t *testing.T) {
+		var overdue atomic.Bool
+		p, ctx := spinningRanks(t, &overdue), t.Context()
+		formattest.Must(t, p.Holds.Take(ctx, ByUser))
+		overdue.Store(true)
+		for _, err := range []error{p.Holds.FreezeHeld(ctx, nil), p.Holds.Continuing(nothing)} {
+			if !errors.Is(err, ErrUnleased) {
+				t.Errorf("continued: %v", err)
+			}
+		}
+		p.Holds.Drop(ByUser)
+		formattest.Must(t, freezeAtOnce(t)(func(f Freezer) error { return p.Holds.continueAll(ctx, f, true) }))
+		awaitState(t, p, 'T')
+		formattest.Must(t, p.Holds.Take(ctx, ByLease))
+		overdue.Store(false)
+		p.Holds.Drop(ByLease)
+		awaitState(t, p, 'R')
+	})
 }

@@ -45,12 +45,14 @@ type Config struct {
 	// Overdue reports whether that timer has fired and was not set again. Holder ByLease comes and goes
 	// after every such time.
 	Overdue func() bool
-	Files   Files
-	Hears   string            // the name at which the pod listens for programs that take part in checkpoints
-	Warn    func(text string) // tells the user
-	Log     zerolog.Logger
-	Shared  SharedNetwork // nil if the pod has a network namespace
-	Calls   *os.File      // netcall.Server.File, without Shared
+	// IsServer reports whether a process serves files to others of the pod, which cannot be frozen while it is stopped.
+	IsServer func(pid int) bool
+	Files    Files
+	Hears    string            // the name at which the pod listens for programs that take part in checkpoints
+	Warn     func(text string) // tells the user
+	Log      zerolog.Logger
+	Shared   SharedNetwork // nil if the pod has a network namespace
+	Calls    *os.File      // netcall.Server.File, without Shared
 
 	Redirects *netnames.Redirects // as in sandbox.Host
 }
@@ -111,7 +113,7 @@ type Rank struct {
 // New returns the processes of a pod that is not launched.
 func New(cfg Config) *Processes {
 	p := &Processes{cfg: cfg, launched: make(chan struct{}), exits: make(chan sandbox.Exit, 64), ranks: map[job.Rank]*rank{}}
-	p.Holds = &Holds{signal: p.signalAll, overdue: cfg.Overdue, asleep: true}
+	p.Holds = &Holds{procs: p, wake: make(chan struct{}, 1), set: map[Holder]bool{}, asleep: true}
 	for r, pid := range cfg.Spec.PIDs.Assign(cfg.Local, cfg.Spec.Ranks, procfs.PIDMax()) {
 		p.ranks[r] = &rank{proc: pid1.Process{Inner: pid}}
 	}

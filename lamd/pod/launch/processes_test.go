@@ -38,12 +38,16 @@ func twoRanks(t *testing.T, argv ...string) (*Processes, *os.File) {
 		t.Fatal(err)
 	}
 	p := New(Config{
-		Spec: &job.Spec{Ranks: 2, Argv: argv, Env: []string{"PATH=/bin:/usr/bin"}, Dir: "/"}, Local: []job.Rank{0, 1},
+		IsServer: func(int) bool { return false },
+		Spec:     &job.Spec{Ranks: 2, Argv: argv, Env: []string{"PATH=/bin:/usr/bin"}, Dir: "/"}, Local: []job.Rank{0, 1},
 		Owner: Owner{UID: 1234, GID: 1234}, Hostname: "pod", LogPath: filepath.Join(t.TempDir(), "log"),
 		Given: func(job.Rank) map[string]*os.File { return map[string]*os.File{"stdout": w, "stderr": w, "pmi": w} },
 		Log:   zerolog.New(zerolog.NewTestWriter(t)),
 	})
+	continued := make(chan error)
+	go func() { continued <- p.Holds.Run(t.Context(), freezeAtOnce(t)) }()
 	t.Cleanup(func() {
+		<-continued
 		if err := errors.Join(p.Kill(nil), r.Close(), w.Close()); err != nil {
 			t.Error(err)
 		}
@@ -92,9 +96,9 @@ func TestLifeOfRanks(t *testing.T) {
 		}
 		do(p.Holds.Take(t.Context(), ByUser))
 		do(p.Holds.Take(t.Context(), ByLease))
-		do(p.Holds.Drop(t.Context(), ByUser))
+		p.Holds.Drop(ByUser)
 		want('T')
-		do(p.Holds.Drop(t.Context(), ByLease))
+		p.Holds.Drop(ByLease)
 		want('R')
 		ends := make(chan job.Exit, 2)
 		watched := make(chan error, 1)
@@ -142,9 +146,7 @@ func TestHeldBeforeTheStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		awaitState(t, p, 'T')
-		if err := p.Holds.Drop(t.Context(), ByLease); err != nil {
-			t.Fatal(err)
-		}
+		p.Holds.Drop(ByLease)
 		said := make([]byte, len("here\nhere\n"))
 		if _, err := io.ReadFull(out, said); err != nil || string(said) != "here\nhere\n" {
 			t.Errorf("they said %q: %v", said, err)
@@ -178,9 +180,7 @@ func TestHeldWhileAFileServerIsSlow(t *testing.T) {
 			t.Fatal(err)
 		}
 		awaitState(t, p, 'T')
-		if err := p.Holds.Drop(t.Context(), ByLease); err != nil {
-			t.Fatal(err)
-		}
+		p.Holds.Drop(ByLease)
 		if _, err := io.ReadFull(out, make([]byte, len("here\nhere\n"))); err != nil {
 			t.Error(err)
 		}

@@ -85,7 +85,7 @@ func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) e
 		return err
 	}
 	p := g.process(rank, pid, parent)
-	p.Kin, p.servers, p.hasZombies = parent != 0 || p.Orphan, nil, false
+	p.Kin, p.servers, p.hasZombies, p.lostChild = parent != 0 || p.Orphan, nil, false, false
 	if p.Frozen == nil {
 		g.turns <- struct{}{}
 		f, err := p.Tracer.Freeze(ctx, pid)
@@ -110,7 +110,8 @@ func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) e
 		}
 		p.Kin = p.Kin || !ended && !server
 		if ended || errors.Is(err, kernel.ErrGone) {
-			p.hasZombies, err = true, nil
+			p.noteZombie(kid, !ended)
+			return nil
 		}
 		return err
 	})
@@ -167,4 +168,40 @@ func (g *Tree) Holds() bool {
 		}
 	}
 	return false
+}
+
+// FreezeEach freezes as many of some processes as it can, whatever their relations, and leaves the thaw to the caller.
+// Their tracers are those of the next Freeze, which so knows the calls that they were stopped in. hung are the
+// processes that did not stop within StopLimit.
+//
+// Precondition: none of them is frozen.
+func (g *Tree) FreezeEach(ctx context.Context, pids []int) (frozen []*proc.Frozen, hung []int) {
+	for _, p := range g.procs {
+		if p.passing && !slices.Contains(pids, p.PID) {
+			g.Forget(p)
+		}
+	}
+	ctx, cancel := progress.WithTimeout(ctx, StopLimit)
+	defer cancel()
+	room := readCapacity(countLive(g.procs))
+	var mu sync.Mutex // guards the results
+	proc.Each(pids, func(_ int, pid int) {
+		if room.admit() != nil {
+			return
+		}
+		p := g.Known(pid)
+		if p == nil {
+			p = g.process(0, pid, 0)
+			p.passing = true
+		}
+		f, err := p.Tracer.Freeze(ctx, pid)
+		mu.Lock()
+		defer mu.Unlock()
+		if err == nil {
+			frozen = append(frozen, f)
+		} else if errors.Is(err, kernel.ErrTimeout) {
+			hung = append(hung, pid)
+		}
+	})
+	return frozen, hung
 }

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -36,6 +37,8 @@ type Process struct {
 
 	servers    []container.Process // children that are left running
 	hasZombies bool
+	lostChild  bool // see noteZombie
+	passing    bool // only FreezeEach has met it, so its place in the tree is not known
 	cleanups   []func()
 	kept       atomic.Int32 // forked copies that need the tracer, less one once the process is forgotten
 }
@@ -55,6 +58,7 @@ type Tree struct {
 	sys   *kernel.Sys
 	fatal bool
 	ranks []Rank
+	died  time.Time     // see CheckAlive
 	room  *capacity     // during a Freeze with a limit
 	turns chan struct{} // has an element for each process that is being frozen
 
@@ -72,6 +76,9 @@ func New(sys *kernel.Sys, fatal bool) *Tree {
 func (g *Tree) SetRanks(ranks []Rank) {
 	g.ranks = slices.Clone(ranks)
 	for _, p := range g.procs {
+		if p.passing && len(ranks) > 0 {
+			continue
+		}
 		if root := g.root(p); root == nil || !g.isRank(root.PID) && (!root.Orphan || len(ranks) == 0) {
 			g.Forget(p)
 		}
@@ -93,7 +100,7 @@ func (g *Tree) root(p *Process) *Process {
 func (g *Tree) List() []*Process {
 	children := map[int][]*Process{}
 	for _, pid := range slices.Sorted(maps.Keys(g.procs)) {
-		if p := g.procs[pid]; p.Parent != 0 || p.Orphan {
+		if p := g.procs[pid]; !p.passing && (p.Parent != 0 || p.Orphan) {
 			children[p.Parent] = append(children[p.Parent], p)
 		}
 	}
@@ -147,7 +154,7 @@ func (g *Tree) process(rank job.Rank, pid, parent int) *Process {
 		p.Tracer.Fatal = g.fatal
 		g.procs[pid] = p
 	}
-	p.Rank, p.Parent, p.Orphan = rank, parent, parent == 0 && !g.isRank(pid)
+	p.Rank, p.Parent, p.Orphan, p.passing = rank, parent, parent == 0 && !g.isRank(pid), false
 	return p
 }
 
