@@ -26,8 +26,8 @@ func (t *txn) target(j *Job, l loss) (epoch *Epoch, rec *Recovery) {
 	switch {
 	case missing && older == nil:
 		return nil, rec
-	case !missing && l.again && j.doomed():
-		older = &j.Epochs[len(j.Epochs)-2]
+	case !missing && l.again && j.beforeDoom() != nil:
+		older = j.beforeDoom()
 	case !missing:
 		return newest, rec
 	}
@@ -39,17 +39,23 @@ func (t *txn) target(j *Job, l loss) (epoch *Epoch, rec *Recovery) {
 	return older, rec
 }
 
-// doomed reports whether a job that failed again gives up its newest epoch, because the program may have been
-// failing already when it was taken: a launcher needs a second or two to end the rest of a failed program,
-// which is not visible from outside. The previous epoch must be equally safe, and must not have been a
-// fallback already, or a program that fails by itself would loop for ever. Committed output is never taken
-// back.
-func (j *Job) doomed() bool {
-	if j.Spec.Launcher == "" || j.Spec.Script != nil || j.Spec.Output == job.OutputCommitted || len(j.Epochs) < 2 {
-		return false
+// HidesFailures reports whether the program may be failing already when a checkpoint is taken, and may return to an
+// earlier one then: a launcher needs a second or two to end the rest of a failed program, which is not visible from
+// outside. Committed output is never taken back.
+func (j *Job) HidesFailures() bool {
+	return j.Spec.Launcher != "" && j.Spec.Script == nil && j.Spec.Output != job.OutputCommitted
+}
+
+// beforeDoom returns the epoch that takes the place of the newest if the job has failed again from that, or nil. It is
+// the oldest that is equally safe. It must not have been a fallback already, or a program that fails by itself would
+// loop for ever.
+func (j *Job) beforeDoom() *Epoch {
+	for i := range len(j.Epochs) - 1 {
+		if e := &j.Epochs[i]; j.HidesFailures() && e.Epoch > j.FellBack && e.whole() && fewest(e.Images) >= fewest(j.Newest().Images) {
+			return e
+		}
 	}
-	before := &j.Epochs[len(j.Epochs)-2]
-	return before.Epoch > j.FellBack && before.whole() && fewest(before.Images) >= fewest(j.Newest().Images)
+	return nil
 }
 
 // fallBack drops the committed epochs after the one that a recovery returns to: they belong to a part of the

@@ -86,11 +86,12 @@ type conductor struct {
 	silence    silence
 	headway    headway
 
-	promotion promotion
-	asks      map[job.PodIndex]bool // pods with programs that take part in their checkpoints
-	closing   closing
-	freezeAt  map[job.Epoch]time.Duration // when the freeze of each epoch began
-	inherited saved                       // the newest epoch of former leaders
+	promotion  promotion
+	asks       map[job.PodIndex]bool // pods with programs that take part in their checkpoints
+	closing    closing
+	freezeAt   map[job.Epoch]time.Duration // when the freeze of each epoch began
+	releasedAt time.Duration               // when the last recovery of this term ended
+	inherited  saved                       // the newest epoch of former leaders
 }
 
 // podKey names a build of a pod; its supervisor numbers its events from 1.

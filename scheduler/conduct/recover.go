@@ -411,7 +411,7 @@ func (c *conductor) recoverOn() {
 	}, func(p job.PodIndex, f *apierror.Error) {
 		c.lose(p, false, "release", f)
 	}, func() {
-		r.ms["release"] = ms(c.l.now - sent)
+		r.ms["release"], c.releasedAt = ms(c.l.now-sent), c.l.now
 		r.ms["total"] = ms(c.l.now-r.begun) + r.ms["agree"]
 		if at, ok := c.freezeAt[r.r.Epoch]; ok {
 			r.ms["lost_work"] = max(0, ms(r.begun-at)-r.ms["detect"])

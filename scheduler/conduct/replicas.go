@@ -271,13 +271,16 @@ func (c *conductor) oldest(e job.Epoch) job.Epoch {
 	return e
 }
 
-// collect drops the epochs that are not needed once every holder has sealed e. The
-// one before e stays: a recovery returns to it when all copies of an image of e are
-// damaged.
+// calmAfter is how long a job must have run on from an epoch to show that it was not failing by then.
+const calmAfter = 3 * time.Second
+
+// collect drops the epochs that are not needed once every holder has sealed e. The one before e stays: a recovery
+// returns to it when all copies of an image of e are damaged. If a launcher may hide a failure, so does the newest one
+// from which the job has run on calmly.
 func (c *conductor) collect(e job.Epoch) {
-	before := e
+	before := c.oldest(e)
 	for _, o := range c.j.Epochs {
-		if o.Epoch < e {
+		if o.Epoch < e && (!c.j.HidesFailures() || c.l.now-max(c.freezeAt[o.Epoch], c.releasedAt) >= calmAfter) {
 			before = o.Epoch // ascending
 		}
 	}

@@ -18,7 +18,7 @@ func TestDamagedCopiesAreHealed(t *testing.T) {
 	asOneUser(t, func(t *testing.T, u user) {
 		c := boot(t, u, 2, 1)
 		gate := filepath.Join(c.dir, "gate")
-		script := `x=$(seq 1000000); echo ready; until [ -e "$0" ]; do sleep 0.1; done; [ "$x" = "$(seq 1000000)" ]`
+		script := `x=$(seq 6000000); echo ready; until [ -e "$0" ]; do sleep 0.1; done; [ "$x" = "$(seq 6000000)" ]`
 		r := c.start(2*time.Minute, "-n", "2", "-ppn", "1", "--ckpt-interval", "1h", "sh", "-c", script, gate)
 		c.await(time.Minute, "both ranks", func() bool { return r.out.String() == "ready\nready\n" })
 		c.checkpointNow(1)
@@ -26,7 +26,6 @@ func TestDamagedCopiesAreHealed(t *testing.T) {
 		for _, nodes := range []string{"n[23]", "n3"} {
 			epochs := c.job(1).Epochs
 			rotLargest(t, fmt.Sprintf("%s/s/%s/jobs/1/%d/pod1/p*.pages", c.dir, nodes, epochs[len(epochs)-1].Epoch))
-			c.checkpointNow(1)
 			c.checkpointNow(1)
 		}
 		c.loseNode(1, 1)
@@ -37,8 +36,7 @@ func TestDamagedCopiesAreHealed(t *testing.T) {
 	})
 }
 
-// rotLargest damages the files of several megabytes that match, as a disk does: their times stay. It damages
-// them throughout, as checkpoints that follow within seconds read only a small sample again.
+// rotLargest damages one block in each of the files of several megabytes that match, as a disk does: their times stay.
 func rotLargest(t *testing.T, pattern string) {
 	t.Helper()
 	paths, err := filepath.Glob(pattern)
@@ -51,9 +49,7 @@ func rotLargest(t *testing.T, pattern string) {
 		}
 		f, err := os.OpenFile(path, os.O_WRONLY, 0)
 		formattest.Must(t, err)
-		for at := int64(4096); at < st.Size()*9/10 && err == nil; at += 4096 { // header and index stay
-			_, err = f.WriteAt([]byte("rot!"), at)
-		}
+		_, err = f.WriteAt([]byte("rot!"), st.Size()/2)
 		formattest.Must(t, err, f.Close(), os.Chtimes(path, st.ModTime(), st.ModTime()))
 		damaged++
 	}
