@@ -59,7 +59,7 @@ func (c *carrier) carry(ctx context.Context) (unix.WaitStatus, error) {
 	if err = c.refuseOnFullDisk(ctx, c.step, err); c.step == nil {
 		return c.unready(ctx, told, err)
 	}
-	if err != nil && c.guard == nil { // a guard restores its files first
+	if err != nil && !c.guard.InJob() { // a guard restores its files first
 		if failed := c.restoreOutput(ctx); failed != nil {
 			err = errors.Join(err, failed)
 		}
@@ -95,7 +95,7 @@ type carrier struct {
 	step    *ledger.Step
 	streams streams.Streams
 	space   *workspace.Space
-	guard   *rerun.Guard // nil unless the script starts again in every run
+	guard   *rerun.Guard // nil for a whole script
 	watched scriptSignals
 	resumes atomic.Bool // as machine.State.Resumes
 

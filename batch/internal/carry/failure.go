@@ -25,7 +25,7 @@ func (c *carrier) isJob() bool {
 // job or a kill. It reports whether it did.
 func (d *driver) keepFailed(ctx context.Context, status unix.WaitStatus) (bool, error) {
 	outOfMemory := host.OOMKills() > d.saver.oomKills
-	inScript := d.guard != nil && len(d.Shell.Callers) > 0 // which may go on, and needs the same status in its next run
+	inScript := d.guard.InJob() && len(d.Shell.Callers) > 0 // which may go on, and needs the same status in its next run
 	childKilled := status.ExitStatus() == 128+int(unix.SIGKILL) && !inScript
 	killed := childKilled || outOfMemory && status != 0
 	failed := d.isJob() && (status != 0 || outOfMemory && !d.Cluster) // a cluster removes the journals of a job that succeeds

@@ -20,9 +20,9 @@ func (c *carrier) holdTraps() (release func()) {
 	return c.HoldTerm(c.Shell.Trapping(), c.resumes.Load)
 }
 
-// newGuard returns nil unless the call belongs to a script that starts again in every run.
+// newGuard returns nil if the program is a whole script, of which no line runs again.
 func (c *starter) newGuard() *rerun.Guard {
-	if c.Shell == nil || c.Script != nil || c.step.Ledger.Job.ID == "" {
+	if c.Shell == nil || c.Script != nil {
 		return nil
 	}
 	return &rerun.Guard{Space: c.space, Shell: c.Shell, Stdio: c.Stdio, Home: c.System.Home(), OnConflict: c.OnConflict, Afresh: c.Afresh, Quiet: c.Quiet}
@@ -38,10 +38,10 @@ func (c *carrier) conclude(ctx context.Context, status unix.WaitStatus, err erro
 		c.Say(rerun.StopAdvice)
 		return rerun.StopError{Err: err}
 	}
-	if c.guard != nil && errors.As(err, &killedError{}) {
+	if c.guard.InJob() && errors.As(err, &killedError{}) {
 		return rerun.StopError{Err: err}
 	}
-	if c.guard != nil && errors.As(err, &storedError{}) {
+	if c.guard.InJob() && errors.As(err, &storedError{}) {
 		return rerun.StopError{Err: errors.Join(err, c.restoreOutput(ctx), c.exit(ctx))}
 	}
 	return c.guard.Conclude(ctx, status, cmp.Or(err, c.exit(ctx)), c.restoreOutput)

@@ -117,6 +117,7 @@ func (r *runner) batch(ctx context.Context, argv []string) error {
 
 // carry runs the program with the streams of link.
 func (r *runner) carry(ctx context.Context, argv []string, signals chan os.Signal, link *rerun.Link) (result rerun.Result, err error) {
+	caller := rerun.FindShell(cmp.Or(link.Caller, os.Getpid()))
 	sys, err := r.batchSystem(ctx)
 	if r.opts.afresh && r.opts.onConflict != job.ConflictRefuse {
 		err = cmdline.Usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
@@ -165,7 +166,7 @@ func (r *runner) carry(ctx context.Context, argv []string, signals chan os.Signa
 		Program: job.Program{Ranks: 1, Argv: argv, Env: fit.environ(), Dir: wd}, Launch: r.launch, View: fit.view,
 		Stdio: link.Stdio, Outputs: link.Outputs, Interval: r.opts.interval, Named: r.opts.given("lam-interval"), Margin: r.opts.margin, Signals: signals, Quiet: r.opts.quiet,
 		Policy: job.FilePolicy(r.opts.files), Scope: r.opts.scope, Limits: r.opts.limits, OnConflict: r.opts.onConflict, Afresh: r.opts.afresh, Preflight: r.opts.preflight, Caller: link.Caller, Inherited: link.Inherited,
-		Shell: rerun.FindShell(cmp.Or(link.Caller, os.Getpid())), HoldTerm: solo.HoldTerm, OldPrograms: helper.Dirs(r.Env.Get),
+		Shell: caller, HoldTerm: solo.HoldTerm, OldPrograms: helper.Dirs(r.Env.Get),
 		Say: func(text string) { _, _ = fmt.Fprintln(link.Stdio[2], "lam: "+text) }, // nowhere to report it
 	}))
 	return r.conclude(ctx, status, err)

@@ -79,7 +79,7 @@ func (b *Backup) Refresh() {
 	if b.Damaged() {
 		return
 	}
-	for _, path := range slices.Concat(glob(s.Dir, "*.json"), glob(l.Dir, "*.json"), glob(l.Dir, replayName+"/*.json")) {
+	for _, path := range slices.Concat(glob(s.Dir, "*.json"), glob(l.Dir, "*.json"), glob(s.ReplayDir(), "*.json")) {
 		b.need(path)
 	}
 	if newest, _ := s.Newest(); len(newest) > 0 { // the next checkpoint reports an error
@@ -100,7 +100,7 @@ func (b *Backup) Refresh() {
 			paths = append(append(paths, other.RecordFile()), glob(other.Dir, "output.*")...)
 		}
 	}
-	paths = append(paths, glob(l.Dir, replayName+"/copies/*")...)
+	paths = append(paths, glob(s.ReplayDir(), "copies/*")...)
 	optional, left := map[string]backupFile{}, int64(backupBytes)
 	for _, path := range paths[:min(len(paths), backupFiles)] {
 		if f, ok := readChanged(path, b.optional[path], left); ok {

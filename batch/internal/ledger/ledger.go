@@ -31,7 +31,7 @@ const ImageJob job.ID = 1
 //	DIR/JOB/calls.json      which calls of lam this run made so far
 //	DIR/JOB/lock            held while calls.json or an output's copy changes
 //	DIR/JOB/outputs/        copies of outputs that the next run may find cut
-//	DIR/JOB/.replay/        the history of the job's files (package replay)
+//	DIR/JOB/.replay/        the history of the job's files (package replay); in STEP outside of a batch system
 //	DIR/JOB/STEP/step.json  the program of one call: its runs, and its end
 //	DIR/JOB/STEP/lock       held while it runs, wherever that is
 //	DIR/JOB/STEP/order.*    an Order of its owner, or the reply
@@ -272,8 +272,13 @@ func commandName(p job.Program) string {
 // replayName is the history in the directory of a job. No step's name begins with a dot.
 const replayName = ".replay"
 
-// ReplayDir returns the directory of package replay.
-func (l *Ledger) ReplayDir() string { return filepath.Join(host.Resolved(l.Dir), replayName) }
+// ReplayDir returns the directory of package replay. Outside of a batch system, steps have nothing in common.
+func (s *Step) ReplayDir() string {
+	if s.Ledger.Job.ID == "" {
+		return filepath.Join(host.Resolved(s.Ledger.Dir), s.Name, replayName)
+	}
+	return filepath.Join(host.Resolved(s.Ledger.Dir), replayName)
+}
 
 // Neighbours returns the working directories of some other jobs that have been active since a time.
 func (l *Ledger) Neighbours(since time.Time) (dirs []string) {

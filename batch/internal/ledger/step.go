@@ -190,7 +190,7 @@ func (s *Step) Forget(ctx context.Context) error {
 		if slices.ContainsFunc(left, func(e fs.DirEntry) bool { return e.IsDir() && e.Name() != outputsName && e.Name() != replayName }) {
 			return nil
 		}
-		if err := errors.Join(replay.Remove(s.Ledger.ReplayDir()), os.RemoveAll(s.Ledger.Dir)); err != nil {
+		if err := errors.Join(replay.Remove(s.ReplayDir()), os.RemoveAll(s.Ledger.Dir)); err != nil {
 			return err
 		}
 		removeIfUnused(filepath.Dir(s.Ledger.Dir))

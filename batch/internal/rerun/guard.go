@@ -2,6 +2,7 @@ package rerun
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -39,6 +40,10 @@ type Guard struct {
 	unsaid  []string       // its notes
 }
 
+// InJob reports whether a batch system runs the script. Elsewhere the guard only puts back what the script has done
+// to the program's files: no finished call is remembered, and the script is never ended.
+func (g *Guard) InJob() bool { return g != nil && g.Step.Ledger.Job.ID != "" }
+
 // Conflicts returns the files for which the program has to start afresh.
 func (g *Guard) Conflicts() []job.Conflict {
 	if g == nil {
@@ -48,12 +53,14 @@ func (g *Guard) Conflicts() []job.Conflict {
 }
 
 // Stopped reports whether a call has ended this run's script.
-func (g *Guard) Stopped() bool { return g != nil && g.Step.Ledger.Stopped() }
+func (g *Guard) Stopped() bool { return g.InJob() && g.Step.Ledger.Stopped() }
 
 // Bounds of the time for copies of results.
 const (
 	MinCopyTime = 2 * time.Second
 	MaxCopyTime = 20 * time.Second
+	// firstCopyTime is for the first start outside of a batch system, where the callers may have worked for hours.
+	firstCopyTime = 20 * time.Millisecond
 )
 
 // withHistory changes the job's history of files under the job's lock.
@@ -64,13 +71,16 @@ func (g *Guard) withHistory(ctx context.Context, change func(*replay.History, co
 		return nil
 	}
 	l := g.Step.Ledger
-	return l.Locked(ctx, func() (err error) {
+	update := func() (err error) {
 		var h *replay.History
 		if g.call.Store == "" {
 			g.call = g.replayCall()
 		}
 		call := g.call
 		call.OnConflict = g.OnConflict
+		if !g.InJob() && len(g.Step.Record.Runs) == 0 {
+			call.CopyTime = firstCopyTime
+		}
 		others := sync.OnceValue(func() []string { return l.Neighbours(h.Began()) })
 		call.Crowded = func(path string) bool {
 			return len(others()) > 0 && (job.Within(path, others()) || !job.Within(path, []string{call.Dir}))
@@ -85,7 +95,11 @@ func (g *Guard) withHistory(ctx context.Context, change func(*replay.History, co
 			return ledger.Refusal{Err: spoiledError{h.Conflicts()}}
 		}
 		return nil
-	})
+	}
+	if !g.InJob() { // the history is the step's own
+		return update()
+	}
+	return l.Locked(ctx, update)
 }
 
 // replayCall describes the call, except for Crowded and OnConflict. The program must not have started.
@@ -97,12 +111,20 @@ func (g *Guard) replayCall() replay.Call {
 		covered, _ = workspace.Cover(g.JournalDir(), g.Scope.Dirs...)
 	}
 	call := replay.Call{
-		Store: l.ReplayDir(), Run: l.Job.Run, Step: g.Step.Name, Command: g.Step.Command, Script: g.Shell,
+		Store: g.Step.ReplayDir(), Run: l.Job.Run, Step: g.Step.Name, Command: g.Step.Command, Script: g.Shell,
 		Guards: source.Guards(g.Program.Argv[0]), Appended: source.Appended(),
 		Redirected: []string{host.Target(os.Getpid(), int(g.Stdio[1].Fd())), host.Target(os.Getpid(), int(g.Stdio[2].Fd()))},
 		Dirs:       slices.Clone(covered.Dirs), Dir: host.Resolved(g.Program.Dir),
-		Exempt: slices.Concat(g.Scope.Exempt, covered.Exempt, g.ScratchScope().PerJob, []string{".lam", "slurm-[0-9]*.out*", filepath.Dir(l.ReplayDir()), "lam-" + strings.Repeat("[0-9a-f]", 8)}),
+		Exempt: slices.Concat(g.Scope.Exempt, covered.Exempt, g.ScratchScope().PerJob, []string{".lam", "slurm-[0-9]*.out*", host.Resolved(l.Dir), "lam-" + strings.Repeat("[0-9a-f]", 8)}),
 		Apply:  g.Step.Apply, CopyTime: MaxCopyTime,
+	}
+	if !g.InJob() {
+		var last ledger.Run
+		if runs := g.Step.Record.Runs; len(runs) > 0 {
+			last = runs[len(runs)-1]
+		}
+		call.Run, call.Script, call.Guards = rand.Text(), g.Shell.Since(last.Began), nil // every call is a run of its own
+		call.ByHand = true
 	}
 	if store := host.Resolved(g.Dir); !job.Within(host.Resolved(g.Program.Dir), []string{store}) {
 		call.Exempt = append(call.Exempt, store)
@@ -140,7 +162,7 @@ func (g *Guard) Enter(ctx context.Context) error {
 	if g.Step.Record.Status != nil {
 		return g.withHistory(ctx, (*replay.History).Repeat)
 	}
-	replaced := g.Step.Begun && g.Step.BeforeID != g.Step.Record.DirID && !g.WorksInScratch()
+	replaced := g.InJob() && g.Step.Begun && g.Step.BeforeID != g.Step.Record.DirID && !g.WorksInScratch()
 	if replaced && g.Step.BeforeID != "" {
 		old := finddir.Near("", host.Resolved(g.Program.Dir), func(dir string) bool { return host.DirID(dir) == g.Step.BeforeID })
 		if replaced = old == ""; !replaced && g.OnConflict != job.ConflictKeep { // the program would resume there, without its script
@@ -185,7 +207,7 @@ func (g *Guard) LogWrites(ctx context.Context, files journal.Config) error {
 	if g.Step.Record.FilePolicy() != job.FilesUndo {
 		return g.withHistory(ctx, (*replay.History).WithoutLog)
 	}
-	return journal.LogWrites(files, replay.WriteLog(g.Step.Ledger.ReplayDir(), g.Step.Name))
+	return journal.LogWrites(files, replay.WriteLog(g.Step.ReplayDir(), g.Step.Name))
 }
 
 // Recover continues the history after the job's directory was removed and made again.
@@ -212,7 +234,7 @@ func (g *Guard) Observe(ctx context.Context, limit time.Duration) {
 
 // PrepareNextRun sees to it that the script's next run calls the interrupted step again, or leaves a notice.
 func (g *Guard) PrepareNextRun(ctx context.Context) {
-	if g == nil {
+	if !g.InJob() {
 		return
 	}
 	g.postNotice()
@@ -230,7 +252,7 @@ func (g *Guard) Exit(ctx context.Context, limit time.Duration, runEnds bool) err
 		return nil
 	}
 	g.entered = false
-	if !host.HasBytes(filepath.Join(g.Step.Ledger.Dir, ledger.CallsName)) { // nothing of the job is left
+	if !host.HasBytes(filepath.Join(g.Step.Ledger.Dir, ledger.CallsName)) || !g.InJob() && !host.HasBytes(g.Step.RecordFile()) { // nothing of the job is left
 		return nil
 	}
 	defer g.PrintNotes()

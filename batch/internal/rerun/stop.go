@@ -75,7 +75,8 @@ func (findingsError) ExitCode() int { return job.ExitInternal }
 //
 // Precondition: exit was called.
 func (g *Guard) Conclude(ctx context.Context, status unix.WaitStatus, err error, restoreOutput func(context.Context) error) error {
-	if g == nil {
+	if !g.InJob() {
+		g.PrintNotes()
 		return err
 	}
 	if err == nil && status.ExitStatus() == job.ExitInternal && len(g.Step.Record.Findings) > 0 && g.OnConflict != job.ConflictKeep {
@@ -145,7 +146,7 @@ const waitAlone, waitBeside = time.Second, 30 * time.Second
 //
 // Expected errors: Refusal; ctx's; those of the file system.
 func (g *Guard) CheckRecognised(ctx context.Context) error {
-	if g == nil {
+	if !g.InJob() {
 		return nil
 	}
 	s := g.Step
@@ -182,7 +183,7 @@ func (g *Guard) checkSameDir() error {
 		return nil
 	}
 	if id := g.Step.BeforeID; id == "" || id == host.DirID(g.Program.Dir) || g.OnConflict == job.ConflictKeep || g.Afresh {
-		return replay.Remove(g.Step.Ledger.ReplayDir()) // its paths are outdated
+		return replay.Remove(g.Step.ReplayDir()) // its paths are outdated
 	}
 	return g.unrecognised(was)
 }

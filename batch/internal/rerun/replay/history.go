@@ -50,6 +50,9 @@ type Call struct {
 	Apply      func(aside.Change) (aside.Outcome, error)
 	OnConflict job.OnConflict
 	CopyTime   time.Duration // bounds the time for copies
+	// ByHand says that there is no batch system. A run may then follow a killed one at once, and files get no pins, which
+	// would keep the owner from compressing them.
+	ByHand bool
 }
 
 // author says who made a version of a file.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lampause/lampause/batch/internal/rerun/shell"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
 )
@@ -29,10 +30,13 @@ func (h *History) arrive(ctx context.Context) error {
 	if h.rec.Traps = h.call.Script.Traps(); h.rec.Run == h.call.Run {
 		return nil
 	}
-	h.rec.Run, h.rec.Start = h.call.Run, h.scriptStart()
+	h.rec.Run, h.rec.Start = h.call.Run, h.now-int64(h.age+slack(h.call.Store)) // the earliest time of its changes
 	if len(h.rec.Steps) == 0 {
 		h.rec.Began, h.rec.Seen = h.rec.Start, h.rec.Start
 		return nil
+	}
+	if h.call.Script.Idle() { // it has more likely done nothing than emptied a file in its first moment
+		h.rec.Start = h.latestStart()
 	}
 	changes, err := h.changes()
 	if err != nil {
@@ -52,13 +56,8 @@ func (h *History) arrive(ctx context.Context) error {
 	return h.Save() // before any file is replaced
 }
 
-// scriptStart returns the earliest time of a change that the script may have made in this run.
-func (h *History) scriptStart() int64 {
-	if h.call.Script.Idle() {
-		return h.now + 1
-	}
-	return h.now - int64(h.age+slack(h.call.Store))
-}
+// latestStart returns a time by which this run's script had certainly started. Both its age and the clock are coarse.
+func (h *History) latestStart() int64 { return h.now - int64(h.age-shell.Tick-localSlack) }
 
 func slack(dir string) time.Duration {
 	if filesys.KindAt(dir).Local() {
@@ -70,11 +69,17 @@ func slack(dir string) time.Duration {
 // recordBetweenRuns attributes a change that the first call of a run finds. Steps that still count as running were killed.
 func (h *History) recordBetweenRuns(c change, trapped bool) {
 	at, f := changedAt(c.path, c.now), c.file
-	inThisRun := at >= h.rec.Start
+	start := h.rec.Start
+	if h.call.ByHand && c.step != "" && c.now.exists() { // the killed program may have written it a moment ago
+		start = h.latestStart()
+	}
+	inThisRun := at >= start || f != nil && f.preparedAgain(c.now)
 	killed := len(h.stepsIn(running)) > 0
 	ranOn := h.rec.Gap || h.rec.Again || trapped && (killed || at < h.rec.Seen+int64(trapTime)) // the last script, after its last call
 	stale := at < h.rec.Seen-int64(slack(h.call.Store))                                         // an earlier run has left it on this node
 	switch {
+	case f != nil && !f.Rewound && !inThisRun && !ranOn && c.step == "" && c.now.Inode == f.latest().Inode && f.latest().matches(c.path, c.now):
+		f.latest().Modified = c.now.Modified // the restart has to see it, as when somebody has taken a lock file
 	case f != nil && (f.Rewound || f.Doubt != "" || c.now.exists() && f.latest().matches(c.path, c.now) && (c.step == "" || inThisRun)):
 	case c.step != "" && (c.lost && (inThisRun || trapped) || inThisRun && c.now.regular()):
 		if h.rec.Steps[c.step].Resumable {
@@ -94,6 +99,12 @@ func (h *History) recordBetweenRuns(c change, trapped bool) {
 	default:
 		h.add(c, byOthers)
 	}
+}
+
+// preparedAgain reports whether a file that a program has changed is once more as the script's first lines made it.
+func (f *file) preparedAgain(now state) bool {
+	first := &f.Versions[0]
+	return first.By == byPrelude && f.writtenBy(byProgram) && now.regular() && first.matches(string(f.Path), now)
 }
 
 func (h *History) isOpen(path string) bool {

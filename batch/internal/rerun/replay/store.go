@@ -146,6 +146,9 @@ func (h *History) pruneCopies() error {
 // pin gives each result a second name. That protects it from rm and mv at any size, and preserves the inode by
 // which checkpoints and journals know it. Tools such as gzip refuse such files, so pins exist only between runs.
 func (h *History) pin() {
+	if h.call.ByHand {
+		return
+	}
 	ctimes := map[uint64]int64{} // by inode, which may have several names
 	for path, f := range h.files {
 		v := f.latest()

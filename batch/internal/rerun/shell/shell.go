@@ -23,29 +23,36 @@ type Script struct {
 	// Callers are the script, and the subshells and tools between it and the command, outermost first. There are
 	// none if the script has replaced itself by the command, or if a person is typing.
 	Callers []int
+
+	programs []int // the ancestors in its session below any interactive shell, outermost first
+	wrote    bool  // the command's process has run a child or written something, before it became lam
 }
 
 // Find returns the script of a command: the ancestors in its session that were started with the same value of
-// one of the variables, which identify a job.
+// one of the variables, which identify a job. If the command is this process, Find comes before its first write.
 func Find(command int, variables []string) Script {
 	s := Script{Command: command}
 	own, err := procfs.ReadStat(command)
-	if err != nil || own.TTY != 0 {
+	if err != nil {
 		return s
 	}
+	s.wrote = own.ChildFlt > 0 || command == os.Getpid() && hasWritten(command)
 	ids, _ := procfs.Environ(command) // without them no ancestor matches
 	ids = slices.DeleteFunc(ids, func(v string) bool {
 		name, value, _ := strings.Cut(v, "=")
 		return value == "" || !slices.Contains(variables, name)
 	})
-	for pid := own.PPid; pid > 1; {
+	for pid, inJob := own.PPid, own.TTY == 0; pid > 1; {
 		st, err := procfs.ReadStat(pid)
-		env, _ := procfs.Environ(pid) // unreadable in the batch system's daemon
-		// A job may run inside another one, whose script has only the outer job's variable.
-		if err != nil || st.Session != own.Session || !sameJob(env, ids, variables) || interactive(pid) {
+		if err != nil || st.Session != own.Session || interactive(pid) {
 			break
 		}
-		s.Callers, pid = slices.Insert(s.Callers, 0, pid), st.PPid
+		env, _ := procfs.Environ(pid) // unreadable in the batch system's daemon
+		// A job may run inside another one, whose script has only the outer job's variable.
+		if inJob = inJob && sameJob(env, ids, variables); inJob {
+			s.Callers = slices.Insert(s.Callers, 0, pid)
+		}
+		s.programs, pid = slices.Insert(s.programs, 0, pid), st.PPid
 	}
 	return s
 }
@@ -64,9 +71,11 @@ func sameJob(env, ids, variables []string) bool {
 func (s Script) PID() int { return append(slices.Clone(s.Callers), s.Command)[0] }
 
 // Age returns for how long the script has run, rounded up by at most a Tick; 0 if it has ended.
-func (s Script) Age() time.Duration {
+func (s Script) Age() time.Duration { return ageOf(s.PID()) }
+
+func ageOf(pid int) time.Duration {
 	var now unix.Timespec
-	st, err := procfs.ReadStat(s.PID())
+	st, err := procfs.ReadStat(pid)
 	if err != nil || unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) != nil {
 		return 0
 	}
@@ -75,17 +84,18 @@ func (s Script) Age() time.Duration {
 
 // Idle reports whether the script has neither run another command nor written anything.
 func (s Script) Idle() bool {
-	for _, pid := range append(slices.Clone(s.Callers), s.Command) {
+	return !s.wrote && !slices.ContainsFunc(s.Callers, func(pid int) bool {
 		st, err := procfs.ReadStat(pid)
-		if err != nil || st.ChildFlt > 0 {
-			return false
-		}
-		text, _ := procfs.Read(pid, "io") // not in every kernel
-		if n, _ := procfs.Counter(text, "wchar:"); n > 0 && pid != s.Command {
-			return false
-		}
-	}
-	return true
+		return err != nil || st.ChildFlt > 0 || hasWritten(pid)
+	})
+}
+
+// hasWritten does not count the eight bytes by which Go's runtime wakes itself.
+func hasWritten(pid int) bool {
+	text, _ := procfs.Read(pid, "io") // not in every kernel
+	bytes, _ := procfs.Counter(text, "wchar:")
+	calls, _ := procfs.Counter(text, "syscw:")
+	return bytes > 0 && (pid != os.Getpid() || bytes != 8*calls)
 }
 
 // Traps reports whether the script handles SIGTERM. Shells also do so for a trap on EXIT.

@@ -47,9 +47,11 @@ func belongsToScript(pid int) bool {
 		file >= 0 && slices.Contains([]string{"parallel", "slurm_script"}, filepath.Base(args[file]))
 }
 
-// interactive reports whether a process is a shell with the option -i and no script, as under srun without --pty.
+// interactive reports whether a process is a shell without a script that reads from a terminal, or has the option -i
+// as under srun without --pty.
 func interactive(pid int) bool {
-	found := false
+	input, _ := os.Readlink(procfs.FDPath(pid, 0)) // it may have ended
+	found := strings.HasPrefix(input, "/dev/pts/") || strings.HasPrefix(input, "/dev/tty")
 	for _, arg := range arguments(pid) {
 		if arg != "" && arg[0] != '-' {
 			return false
