@@ -23,7 +23,7 @@ func TestImagesOfTheReleaseBefore(t *testing.T) {
 	tier.Engine(t)
 	// How many fixtures each has. fee3cae is no release, but its images of version 2 have more kinds
 	// of state than those of the first.
-	counts := map[release.Commit]int{release.First: 19, "fee3cae": 22, release.Second: 27, release.Third: 28, release.Fourth: 28}
+	counts := map[release.Commit]int{release.First: 19, "fee3cae": 22, release.Second: 27, release.Third: 28, release.Fourth: 28, release.Fifth: 28}
 	commits := release.All()
 	if tier.Turn(t, "fee3cae") {
 		commits = append(commits, "fee3cae")
@@ -31,11 +31,12 @@ func TestImagesOfTheReleaseBefore(t *testing.T) {
 	for _, commit := range commits {
 		t.Run(string(commit), func(t *testing.T) {
 			// Its own fixtures: it may not know what newer ones have.
-			sources := commit.Source(t)
-			if _, err := os.Stat(sources + "/cmd/lam/internal"); err == nil {
-				sources += "/cmd/lam"
+			var sources string
+			for _, dir := range []string{"internal/cli", "cmd/lam/internal/cli", "batch/internal"} {
+				if found, _ := filepath.Glob(filepath.Join(commit.Source(t), dir, "proctool/testdata")); len(found) > 0 {
+					sources = found[0]
+				}
 			}
-			sources += "/internal/cli/proctool/testdata"
 			its := slices.DeleteFunc(fixtures(), func(f fixture) bool {
 				_, err := os.Stat(filepath.Join(sources, f.name+".c"))
 				return errors.Is(err, fs.ErrNotExist)

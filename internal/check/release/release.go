@@ -23,10 +23,11 @@ const (
 	Second Commit = "88cbb015"
 	Third  Commit = "c984175b"
 	Fourth Commit = "2683f688"
+	Fifth  Commit = "6bf084af"
 )
 
 // All returns the releases, the oldest first.
-func All() []Commit { return []Commit{First, Second, Third, Fourth} }
+func All() []Commit { return []Commit{First, Second, Third, Fourth, Fifth} }
 
 // Since returns a release and the later ones.
 func Since(c Commit) []Commit { return All()[slices.Index(All(), c):] }

@@ -27,7 +27,10 @@ func upgrades(t *testing.T) []slurmtest.Story {
 		{Name: "upgrade-release", Nodes: 3, Tell: one.findsRelease(old, "PATH")},
 		{Name: "upgrade-release-nodes", Nodes: 4, Tell: nodes.findsRelease(old, "LAM_OLD_PROGRAMS")},
 		{Name: "upgrade-release-copies", Nodes: 4, Tell: nodes.outlivesRelease(release.Fourth.Programs(t))},
+		{Name: "upgrade-queued-network", Nodes: 4, Tell: nodes.queuedByRelease(release.Fifth.Programs(t), "--lam-network=tap", "--lam-promotion=all")},
 	}, slurmtest.Sample(t, 2,
+		slurmtest.Story{Name: "upgrade-stored-network", Nodes: 4, Tell: nodes.outlivesRelease(release.Fifth.Programs(t), "--lam-network=tap")},
+		slurmtest.Story{Name: "upgrade-stored-default", Nodes: 4, Tell: nodes.outlivesRelease(release.Fifth.Programs(t))},
 		slurmtest.Story{Name: "upgrade-refusal", Nodes: 3, Tell: one.asksForRelease(old)},
 		slurmtest.Story{Name: "upgrade-before-checkpoint", Nodes: 2, Tell: one.startsAgain(old)},
 		slurmtest.Story{Name: "upgrade-refusal-nodes", Nodes: 4, Tell: nodes.asksForRelease(old)},
@@ -75,10 +78,20 @@ func (s script) survivesUpgrade(t *testing.T, c *slurmtest.Cluster) {
 }
 
 // outlivesRelease: a job of a release goes on with the copies of the old programs that its checkpoints have.
-func (s script) outlivesRelease(old string) func(*testing.T, *slurmtest.Cluster) {
+func (s script) outlivesRelease(old string, flags ...string) func(*testing.T, *slurmtest.Cluster) {
+	return func(t *testing.T, c *slurmtest.Cluster) {
+		s.equalUnder(t, c, append([]string{s.upgrading(t, c, old), "sbatch"}, flags...)...)
+	}
+}
+
+// queuedByRelease: a job that a release has submitted with its options has all its runs under today's programs.
+func (s script) queuedByRelease(old string, flags ...string) func(*testing.T, *slurmtest.Cluster) {
+	const submit = `said=$("$0" sbatch --hold "$@") || exit
+cp "$TODAY"/lam* "$TODAY"/mpirun "$TODAY"/*.so "$0.new" && mv "$0.new"/* "${0%/*}" && scontrol release "${said##* }" && echo "$said"`
 	return func(t *testing.T, c *slurmtest.Cluster) {
 		lam := s.upgrading(t, c, old)
-		s.equalUnder(t, c, lam, "sbatch")
+		must(t, c.Command("mkdir", lam+".new").Run())
+		s.equalUnder(t, c, append([]string{"env", "TODAY=" + filepath.Dir(c.Dir), "sh", "-c", submit, lam}, flags...)...)
 	}
 }
 

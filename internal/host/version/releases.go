@@ -10,5 +10,6 @@ func Numbered(text string) string {
 		"88cbb015", "release 0.2",
 		"c984175b", "release 0.3",
 		"2683f688", "release 0.4",
+		"6bf084af", "release 0.5",
 	).Replace(text)
 }
