@@ -80,14 +80,18 @@ func ProvideSegment(ctx context.Context, f *proc.Frozen, s image.SysVSegment) er
 //
 // Expected errors: those of proc.Batch.Run.
 func AttachSegment(ctx context.Context, f *proc.Frozen, s *image.SysVSegment) (uint64, error) {
-	if err := SetSegmentMode(ctx, f, s.ID, s.Mode, s.Mode|Attachable); err != nil {
-		return 0, err
+	var addr uint64
+	err := SetSegmentMode(ctx, f, s.ID, s.Mode, s.Mode|Attachable)
+	if err == nil {
+		addr, err = f.Attach(ctx, s.ID)
 	}
-	addr, err := f.Attach(ctx, s.ID)
-	ctx = context.WithoutCancel(ctx)
-	undone := SetSegmentMode(ctx, f, s.ID, s.Mode|Attachable, s.Mode)
+	undo := func() error { return SetSegmentMode(context.WithoutCancel(ctx), f, s.ID, s.Mode|Attachable, s.Mode) }
+	if undo() == nil {
+		return addr, err
+	}
+	undone := undo() // the program would see the other permissions
 	if undone != nil && err == nil {
-		err = f.Detach(ctx, addr)
+		err = f.Detach(context.WithoutCancel(ctx), addr)
 	}
 	return addr, errors.Join(undone, err)
 }
