@@ -46,10 +46,10 @@ func limitOf(nr uint64, args [6]uint64) (limit, bool) {
 		return limit{arg: 4, frac: spec}, true
 	case arch.SysSelect:
 		return limit{arg: 4, frac: val}, true
-	case unix.SYS_READ, unix.SYS_READV, unix.SYS_RECVFROM, unix.SYS_RECVMSG, unix.SYS_RECVMMSG,
+	case unix.SYS_READ, unix.SYS_READV, unix.SYS_PREADV2, unix.SYS_RECVFROM, unix.SYS_RECVMSG, unix.SYS_RECVMMSG,
 		unix.SYS_ACCEPT, unix.SYS_ACCEPT4:
 		return limit{option: unix.SO_RCVTIMEO}, true
-	case unix.SYS_WRITE, unix.SYS_WRITEV, unix.SYS_SENDTO, unix.SYS_SENDMSG, unix.SYS_SENDMMSG, unix.SYS_SENDFILE,
+	case unix.SYS_WRITE, unix.SYS_WRITEV, unix.SYS_PWRITEV2, unix.SYS_SENDTO, unix.SYS_SENDMSG, unix.SYS_SENDMMSG, unix.SYS_SENDFILE,
 		unix.SYS_CONNECT:
 		return limit{option: unix.SO_SNDTIMEO}, true
 	}

@@ -68,7 +68,8 @@ func interrupted(r kernel.Regs) kernel.Regs {
 // leaksEINTR reports whether system call nr fails with a plain EINTR, which the program would see,
 // when a tracer stops it. Measured with blocking calls of Linux 6.18; the kernel restarts all
 // others. The socket calls do so only when the socket has a timeout, the last three when they
-// cannot update their timeout, and fallocate on the tmpfs of older kernels.
+// cannot update their timeout, fallocate on the tmpfs of older kernels, and reads and writes of files on
+// Lustre or FUSE.
 func leaksEINTR(nr uint64) bool {
 	switch nr {
 	case arch.SysEpollWait, unix.SYS_EPOLL_PWAIT, unix.SYS_EPOLL_PWAIT2,
@@ -77,6 +78,7 @@ func leaksEINTR(nr uint64) bool {
 		unix.SYS_RT_SIGTIMEDWAIT, unix.SYS_FALLOCATE,
 		unix.SYS_RECVFROM, unix.SYS_RECVMSG, unix.SYS_RECVMMSG, unix.SYS_READ, unix.SYS_READV,
 		unix.SYS_SENDTO, unix.SYS_SENDMSG, unix.SYS_SENDMMSG, unix.SYS_SENDFILE, unix.SYS_WRITE, unix.SYS_WRITEV,
+		unix.SYS_PREAD64, unix.SYS_PREADV, unix.SYS_PREADV2, unix.SYS_PWRITE64, unix.SYS_PWRITEV, unix.SYS_PWRITEV2,
 		unix.SYS_ACCEPT, unix.SYS_ACCEPT4, unix.SYS_CONNECT,
 		arch.SysSelect, unix.SYS_PSELECT6, unix.SYS_PPOLL:
 		return true

@@ -203,6 +203,8 @@ int main(int argc, char **argv)
 	if (more > 1) {
 		add("sendmmsg", -EAGAIN, SYS_sendmmsg, full(), (long)&message, 1, 0, 0, 0);
 		add("sendfile", -EAGAIN, SYS_sendfile, full(), open(argv[0], O_RDONLY), 0, 1, 0, 0);
+		add("preadv2", -EAGAIN, SYS_preadv2, with_timeout(SOCK_DGRAM, 0), (long)message.msg_hdr.msg_iov, 1, -1, -1, 0);
+		add("pwritev2", -EAGAIN, SYS_pwritev2, full(), (long)message.msg_hdr.msg_iov, 1, -1, -1, 0);
 		sem = semget(IPC_PRIVATE, 1, 0600);
 	}
 	if (sem >= 0)
