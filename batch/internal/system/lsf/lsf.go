@@ -5,6 +5,7 @@ package lsf
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -33,9 +34,9 @@ func locate(c *system.Client, name string) string {
 	return system.LocateIn(name, Scheduler{}.SearchPath(c))
 }
 
-// ask runs a command of LSF.
+// ask runs a command of LSF. Without the variable, IBM's bjobs succeeds for a job that it does not know.
 func ask(ctx context.Context, c *system.Client, name string, args ...string) (string, error) {
-	return c.Run(ctx, nil, locate(c, name), args...)
+	return c.Run(ctx, append(os.Environ(), "LSB_BJOBS_CONSISTENT_EXIT_CODE=Y"), locate(c, name), args...)
 }
 
 var clusterLine = regexp.MustCompile(`(?m)^My cluster name is (\S+)`)
@@ -92,7 +93,10 @@ func (Scheduler) Query(ctx context.Context, c *system.Client, id system.Identity
 
 // readStatus also reports whether the number is of one job in the state EXIT, through which a requeued job passes.
 func readStatus(ctx context.Context, c *system.Client, number string) (_ system.Status, exited bool, _ error) {
-	text, err := ask(ctx, c, "bjobs", "-a", number)
+	text, err := ask(ctx, c, "bjobs", "-a", "-o", "jobid user stat queue", number) // a site may have other columns
+	if err != nil && !isForgotten(err) {
+		text, err = ask(ctx, c, "bjobs", "-a", number) // volclava cannot choose them
+	}
 	if isForgotten(err) {
 		return system.Status{Ended: true, Unknown: true}, false, nil
 	}

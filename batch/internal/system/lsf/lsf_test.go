@@ -1,7 +1,9 @@
 package lsf
 
 import (
+	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -35,11 +37,14 @@ func TestTimeLeft(t *testing.T) {
 
 func TestQuery(t *testing.T) {
 	for script, want := range map[string]system.Status{
-		"echo 'Job <7> is not found' >&2; exit 255":               {Ended: true, Unknown: true},
-		"echo '7 me DONE normal'; echo '7 me PEND normal'":        {},
-		"echo '7 me SSUSP normal'":                                {Running: true},
-		"echo '7 me EXIT normal'; echo '10:13: Exited.'":          {Ended: true},
-		"echo '7 me EXIT q'; echo '10:13: Exited with exit code'": {Ended: true, MayReturn: true},
+		"echo 'Job <7> is not found' >&2; exit 255":                                   {Ended: true, Unknown: true},
+		"echo '7 me DONE normal'; echo '7 me PEND normal'":                            {},
+		`echo 'Job <7> is not found' >&2; [ "$LSB_BJOBS_CONSISTENT_EXIT_CODE" != Y ]`: {Ended: true, Unknown: true},
+		`[ "$2" = -o ] && echo '7 me RUN q' || echo '7 my-job DONE q'`:                {Running: true},
+		`[ "$2" != -o ] && echo '7 me RUN q'`:                                         {Running: true},
+		"echo '7 me SSUSP normal'":                                                    {Running: true},
+		"echo '7 me EXIT normal'; echo '10:13: Exited.'":                              {Ended: true},
+		"echo '7 me EXIT q'; echo '10:13: Exited with exit code'":                     {Ended: true, MayReturn: true},
 
 		// A requeued job returns to the queue between two calls.
 		`[ -e "$0.asked" ] && echo '7 me PEND q' || echo '7 me EXIT q'; : >"$0.asked"`: {},
@@ -50,5 +55,28 @@ func TestQuery(t *testing.T) {
 	}
 	if got, err := (Scheduler{}).Query(t.Context(), withBjobs(t, "echo batch system daemon not responding"), system.Identity{Number: "7"}); got.Ended || err == nil {
 		t.Errorf("without an answer: %+v, %v", got, err)
+	}
+}
+
+func TestScriptAsOperand(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for name, text := range map[string]string{
+		"job.sh": "#!/bin/sh\n#BSUB -n 8\n./simulate\n", "plain.sh": "./simulate\n", "on/lsf.conf": "LSB_BSUB_PARSE_SCRIPT=Y\n", "off/lsf.conf": "# LSB_BSUB_PARSE_SCRIPT=Y\n",
+	} {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, []byte(text), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range []struct {
+		file, variable, conf string
+		script               bool
+	}{{"job.sh", "Y", "off", true}, {"job.sh", "N", "on", false}, {"job.sh", "", "on", true}, {"job.sh", "", "off", false}, {"plain.sh", "Y", "on", false}} {
+		t.Setenv("LSB_BSUB_PARSE_SCRIPT", c.variable)
+		t.Setenv("LSF_ENVDIR", c.conf)
+		options, operands := system.SplitOptions([]string{"-hl", "-M", "4G", "-ti", c.file, "x"}, Scheduler{}.CountValues)
+		got, err := Scheduler{}.FindScript(options, operands)
+		if err != nil || c.script && (got.Path != c.file || len(got.Args) != 1) || !c.script && got.Command != c.file+" x" {
+			t.Errorf("%+v: %+v, %v", c, got, err)
+		}
 	}
 }

@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/usertext"
 )
@@ -17,7 +20,7 @@ import (
 // The options of bsub that take no value. Source: bsub of LSF 10.1 and of volclava.
 const (
 	interactiveOptions = "-I -Ip -Is -IS -ISp -ISs -IX -XF"
-	bareOptions        = interactiveOptions + " -ar -B -H -h -K -N -Ne -r -rn -tty -ul -V -x -Zs"
+	bareOptions        = interactiveOptions + " -ar -B -H -h -hl -K -N -Ne -r -rn -ti -tty -ul -V -x -Zs"
 )
 
 // CountValues implements system.Scheduler. A value may also be attached to a letter, as in -n4.
@@ -38,6 +41,9 @@ func (Scheduler) FindScript(options system.Options, operands []string) (system.S
 	if _, found := options.Last("-pack -json -yaml -Zs"); found {
 		return system.Source{}, errors.New("-pack, -json, -yaml and -Zs are not supported: submit each script as the standard input")
 	}
+	if len(operands) > 0 && hasDirectives(operands[0]) && parsesScripts() {
+		return system.Source{Path: operands[0], Args: operands[1:]}, nil
+	}
 	words := slices.Clone(operands)
 	for i, word := range words {
 		if len(words) > 1 && strings.ContainsAny(word, " \t") { // the job's shell reads the others as they are
@@ -46,6 +52,26 @@ func (Scheduler) FindScript(options system.Options, operands []string) (system.S
 	}
 	command := strings.Join(words, " ")
 	return system.Source{Command: command, Name: command}, nil
+}
+
+var (
+	directive    = regexp.MustCompile(`(?m)^#\s*BSUB\s`)
+	parseSetting = regexp.MustCompile(`(?mi)^\s*LSB_BSUB_PARSE_SCRIPT\s*=\s*"?y`)
+)
+
+func hasDirectives(path string) bool {
+	text, _ := statefile.Read(path, statefile.Small) // else it is a command
+	return directive.Match(text)
+}
+
+// parsesScripts reports whether bsub reads the directives of a script that is its command. If the site's settings
+// are out of sight, the directives are taken to be meant.
+func parsesScripts() bool {
+	if value := os.Getenv("LSB_BSUB_PARSE_SCRIPT"); value != "" {
+		return strings.EqualFold(value[:1], "y")
+	}
+	conf, err := statefile.Read(filepath.Join(cmp.Or(os.Getenv("LSF_ENVDIR"), "/etc"), "lsf.conf"), statefile.Small)
+	return err != nil || parseSetting.Match(conf)
 }
 
 var nameDirective = regexp.MustCompile(`(?m)^#BSUB(.*\s)?-J`)
