@@ -50,3 +50,9 @@ func CheckTransports(value string) error {
 	}
 	return nil
 }
+
+// InBatchJob reports whether an environment is that of a batch job.
+func InBatchJob(getenv func(string) string) bool {
+	return slices.ContainsFunc([]string{"SLURM_JOB_ID", "PBS_JOBID", "LSB_JOBID", "JOB_ID", "OAR_JOB_ID", "_CONDOR_JOB_AD", "LAM_BATCH_JOB"},
+		func(name string) bool { return getenv(name) != "" })
+}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/host/oom"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
@@ -181,7 +182,7 @@ func (h *held) execute(ctx context.Context) error {
 	if err := h.f.Exec(ctx, h.img.Exe.Path, []string{h.img.Comm}, nil); err != nil {
 		return err
 	}
-	_ = os.WriteFile(procfs.Path(h.f.PID, "oom_score_adj"), []byte("1000"), 0) // a hint: if memory runs out, this is missed least
+	oom.MarkExpendable(h.f.PID)
 	return process.LayoutBare(ctx, h.f, h.img)
 }
 

@@ -74,8 +74,7 @@ func (p Process) toBatch(ctx context.Context, o options, spec *job.Spec, args []
 
 // inBatchJob reports whether lam batch will find a job, whose next run resumes the program.
 func (p Process) inBatchJob() bool {
-	return slices.ContainsFunc([]string{"SLURM_JOB_ID", "PBS_JOBID", "LSB_JOBID", "JOB_ID", "OAR_JOB_ID", "_CONDOR_JOB_AD", "LAM_BATCH_JOB"},
-		func(name string) bool { return getenv(p.Environ, name) != "" })
+	return job.InBatchJob(func(name string) string { return getenv(p.Environ, name) })
 }
 
 // checkLauncher refuses to guess between two MPIs for a program that a script hides. Under the wrong launcher each rank

@@ -47,10 +47,6 @@ func Memory() (left, size int64, err error) {
 	return memory.ForImages()
 }
 
-// MemoryWithin is Memory for more processes, which count against a polled limit too.
-//
-// Expected errors: as Memory.
-func MemoryWithin(l job.PolledLimit) (left, size int64, err error) { return memory.ForProcesses(l) }
-
-// PollMemory returns MemoryWithin for frequent calls. It learns of a new limit within a second.
+// PollMemory returns Memory for more processes, which count against a polled limit too. Calls are cheap, and learn
+// of a new limit within a second.
 func PollMemory(l job.PolledLimit) func() (left, size int64, err error) { return memory.Poll(l) }

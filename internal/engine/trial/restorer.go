@@ -14,7 +14,9 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/restart"
 	"github.com/lampause/lampause/internal/engine/sandbox"
+	"github.com/lampause/lampause/internal/host/oom"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
@@ -41,7 +43,7 @@ func Main(ctx context.Context, args []string) error {
 	if err := json.NewDecoder(os.Stdin).Decode(&o); err != nil {
 		return fmt.Errorf("read the order: %w", err)
 	}
-	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("1000"), 0) // if memory runs out, the job should survive
+	oom.MarkExpendable(procfs.Self)
 	img, err := image.OpenAt(".")
 	if err != nil {
 		return err

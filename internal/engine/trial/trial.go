@@ -13,6 +13,7 @@ package trial
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -28,7 +29,9 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/sandbox"
+	"github.com/lampause/lampause/internal/host/oom"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 )
@@ -65,6 +68,9 @@ type verdict struct {
 // timeLimit bounds a trial, apart from the reading of its image.
 const timeLimit = 2 * time.Minute
 
+// memoryEvery is how often a trial looks whether the job needs its memory.
+const memoryEvery = 10 * time.Millisecond
+
 // Run carries out a trial. Nothing of it is left when Run returns.
 //
 // Expected errors: *pause.Refusal; ErrSkipped, with the reason; those of image.OpenAt; ctx's.
@@ -94,8 +100,9 @@ func run(ctx context.Context, o order, img *image.Reader) (v verdict, err error)
 		return v, errors.New("a container needs the real files, which a trial must not touch")
 	}
 	need := memoryNeeded(img)
-	free, _, err := pause.MemoryWithin(o.Polled)
-	if err != nil {
+	poll := pause.PollMemory(o.Polled)
+	free, _, err := poll()
+	if err = cmp.Or(err, oom.CheckGroup(os.DirFS("/"))); err != nil {
 		return v, err
 	}
 	if 2*need > free { // the job may still be growing
@@ -112,6 +119,15 @@ func run(ctx context.Context, o order, img *image.Reader) (v verdict, err error)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeLimit+job.ReadingMax(need))
 	defer cancel()
+	ctx, giveWay := context.WithCancelCause(ctx)
+	defer giveWay(nil)
+	go func() {
+		for range wait.Ticks(ctx, memoryEvery) {
+			if left, _, err := poll(); err == nil && left < need/2 {
+				giveWay(errors.New("the job has needed the memory"))
+			}
+		}
+	}()
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", o.Command...)
 	cmd.Dir, cmd.Env = o.Image, append(os.Environ(), "TMPDIR=/tmp")
@@ -124,7 +140,7 @@ func run(ctx context.Context, o order, img *image.Reader) (v verdict, err error)
 		return v, fmt.Errorf("its namespaces cannot be created (lam doctor tells more): %w", err)
 	}
 	if err != nil {
-		return v, fmt.Errorf("%w: %s", err, bytes.TrimSpace(stderr.Bytes()))
+		return v, fmt.Errorf("%w: %s", cmp.Or(context.Cause(ctx), err), bytes.TrimSpace(stderr.Bytes()))
 	}
 	return v, json.Unmarshal(output, &v)
 }

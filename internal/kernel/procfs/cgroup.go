@@ -1,6 +1,7 @@
 package procfs
 
 import (
+	"io/fs"
 	"path"
 	"strings"
 )
@@ -55,4 +56,11 @@ func below(group, mounted string) string {
 		return ""
 	}
 	return rest
+}
+
+// OwnCgroups is FindCgroups for this process; root has /proc. What cannot be read has no groups.
+func OwnCgroups(root fs.FS, controller string) []CgroupDir {
+	mounts, _ := fs.ReadFile(root, "proc/self/mountinfo")
+	groups, _ := fs.ReadFile(root, "proc/self/cgroup")
+	return FindCgroups(ParseMounts(mounts), string(groups), controller)
 }

@@ -1,17 +1,20 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"math"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/engine/restart"
+	"github.com/lampause/lampause/internal/host/oom"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/state/bulk"
 	"github.com/lampause/lampause/internal/wait"
@@ -118,7 +121,7 @@ func (s *Standby) State(ctx context.Context) (podapi.Standby, error) {
 func (s *Standby) Follow(ctx context.Context, f podapi.Follow) error {
 	return s.work(ctx, false, func(ctx context.Context) error {
 		left, _, err := s.free()
-		if err != nil {
+		if err = cmp.Or(err, oom.CheckGroup(os.DirFS("/"))); err != nil {
 			return err
 		}
 		r, err := s.images.Open(f.Epoch, s.pod)

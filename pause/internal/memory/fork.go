@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/host/oom"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/timing"
 )
@@ -27,6 +26,8 @@ func (s *Epoch) tryFork(ctx context.Context, c *Copy) (why string) {
 		return proc.ErrReaper.Error()
 	case s.pool.Options.Polled.Virtual > 0:
 		return "a fork would count against the limit of virtual memory"
+	case oom.CheckGroup(s.pool.gauge) != nil:
+		return oom.ErrGroup.Error()
 	case !s.budget.take(need):
 		return fmt.Sprintf("the memory budget has %d MB left, a fork may need %d", s.budget.left()>>20, need>>20)
 	}
@@ -95,9 +96,7 @@ func (q *space) fork(ctx context.Context, c *Copy) (*proc.Frozen, error) {
 			return nil, errors.Join(fmt.Errorf("unmap shared memory of the copy: %w", err), child.Kill())
 		}
 	}
-	// If memory runs out, the kernel should kill the copy and not the program: then only an epoch is
-	// lost. If this write fails, the kernel picks the victim by itself.
-	_ = os.WriteFile(procfs.Path(child.PID, "oom_score_adj"), []byte("1000"), 0)
+	oom.MarkExpendable(child.PID)
 	c.unforked = newSignal()
 	return child, nil
 }

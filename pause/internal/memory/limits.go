@@ -17,10 +17,7 @@ import (
 )
 
 // ForImages is pause.Memory.
-func ForImages() (left, size int64, err error) { return ForProcesses(job.PolledLimit{}) }
-
-// ForProcesses is pause.MemoryWithin.
-func ForProcesses(l job.PolledLimit) (left, size int64, err error) { return Poll(l)() }
+func ForImages() (left, size int64, err error) { return Poll(job.PolledLimit{})() }
 
 // Poll is pause.PollMemory.
 func Poll(l job.PolledLimit) func() (left, size int64, err error) {

@@ -21,9 +21,7 @@ func countFreeThreads() (free int64, limit string) {
 	if unix.Getrlimit(unix.RLIMIT_NPROC, &l) == nil && l.Cur < math.MaxInt32 && !isRealRoot() {
 		free, limit = int64(l.Cur)-countUserThreads(int64(l.Cur)-2*maxTracers), fmt.Sprint("ulimit -u from ", l.Cur)
 	}
-	mounts, _ := procfs.Mounts(procfs.Self) // limits that cannot be read count as none
-	groups, _ := procfs.Read(procfs.Self, "cgroup")
-	for _, g := range procfs.FindCgroups(mounts, string(groups), "pids") {
+	for _, g := range procfs.OwnCgroups(os.DirFS("/"), "pids") { // limits that cannot be read count as none
 		for dir := "/" + g.Dir; len(dir) > len(g.Top); dir = path.Dir(dir) {
 			if most, ok := readNumber(dir + "/pids.max"); ok {
 				if used, _ := readNumber(dir + "/pids.current"); most-used < free {
