@@ -11,6 +11,7 @@ package rankenv
 import (
 	"cmp"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -69,7 +70,11 @@ func Make(env []string, t Target) []string {
 	}
 	v.selectTransports(t)
 	maps.Copy(v, t.Set)
-	v.useTemp(t.Temp)
+	sessions := t.Temp
+	if t.Pod && t.Temp == PodTemp { // that is on a disk which others can fill
+		sessions = filepath.Dir(PodTemp)
+	}
+	v.useTemp(t.Temp, sessions)
 	return v.list(env)
 }
 
@@ -77,19 +82,19 @@ func Make(env []string, t Target) []string {
 // unless the user or site has chosen one. In that one, jobs with the same host names and process ids would meet.
 func WithTemp(env []string, dir string) []string {
 	v := parse(env)
-	v.useTemp(dir)
+	v.useTemp(dir, dir)
 	return v.list(env)
 }
 
-func (v vars) useTemp(dir string) {
+func (v vars) useTemp(dir, sessions string) {
 	if dir == "" {
 		return
 	}
 	v["TMPDIR"] = cmp.Or(v["TMPDIR"], dir)
-	v.setDefault("I_MPI_TMPDIR", dir)
+	v.setDefault("I_MPI_TMPDIR", sessions)
 	for _, prefix := range []string{"OMPI_MCA_orte_", "PRTE_MCA_prte_"} {
 		if v[prefix+"local_tmpdir_base"]+v[prefix+"remote_tmpdir_base"] == "" { // Open MPI refuses the combination
-			v.setDefault(prefix+"tmpdir_base", dir)
+			v.setDefault(prefix+"tmpdir_base", sessions)
 		}
 	}
 }

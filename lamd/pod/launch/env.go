@@ -13,7 +13,7 @@ import (
 // pmiFD is the number under which a rank inherits its PMI descriptor.
 const pmiFD = 3
 
-// podTmp has the session files of MPI, and is $TMPDIR of ranks that have no other: a directory inside the pod's private
+// podTmp is $TMPDIR of ranks that have no other: a directory inside the pod's private
 // /dev/shm, so that it has the same name wherever the pod is built.
 const podTmp = rankenv.PodTemp
 
