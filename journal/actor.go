@@ -59,6 +59,12 @@ func (a *Actor) Back(ctx context.Context, e job.Epoch, claim string) (notes []st
 // Close closes what is open.
 func (a *Actor) Close() error { return a.close(0) }
 
+// Flush writes once more through the files that it has open, and calls Journal.Flush.
+func (a *Actor) Flush(ctx context.Context) error {
+	a.scribble()
+	return a.j.Flush(ctx, func() []Writer { return a.how })
+}
+
 func (a *Actor) close(from int) error {
 	var errs []error
 	for _, f := range a.open[from:] {

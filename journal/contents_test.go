@@ -51,7 +51,7 @@ func TestOpenedByAllRanks(t *testing.T) {
 		}
 	})
 	<-done
-	r.ok(other.j.Flush(t.Context()))
+	r.ok(other.j.Flush(t.Context(), noWriters))
 	r.back(1, "a")
 	same(t, want, snapshot(t, r.dir))
 }

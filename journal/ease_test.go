@@ -263,7 +263,7 @@ func TestInUse(t *testing.T) {
 	is(false, "before a restart")
 	for _, claim := range []string{"x", "y"} {
 		r.create("a", "2")
-		r.ok(other.Flush(t.Context()))
+		r.ok(other.Flush(t.Context(), noWriters))
 		is(false, "after Flush")
 		r.j.env.Disk.Before = func(op string) error {
 			if op == "truncate" { // the claim is made, and no file is back yet

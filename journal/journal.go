@@ -319,7 +319,7 @@ func (j *Journal) End() error {
 		v.quiesce()
 		v.store.Neighbours.MarkAppends()
 		v.forget()
-		if len(v.store.Roots) > 0 || !j.volumes[0].keepsStart() {
+		if len(v.store.Roots) > 0 || !isAwaited(j.volumes[0].store.Place.Path) {
 			errs = append(errs, v.remove(j.rollbackOf(v)))
 		}
 	}

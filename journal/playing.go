@@ -54,7 +54,7 @@ func (v *volume) remove(r playback.Rollback) error {
 	if err != nil {
 		return err
 	}
-	if v.keepsStart() {
+	if isAwaited(v.store.Place.Path) {
 		return mark.Close()
 	}
 	v.store.Neighbours.PassLocks()

@@ -119,7 +119,7 @@ func (w *race) checkpoint() {
 func (w *race) rollBack() {
 	for _, n := range w.nodes {
 		if w.rnd.IntN(2) == 0 {
-			n.ok(n.j.Flush(w.Context()))
+			n.ok(n.j.Flush(w.Context(), noWriters))
 		}
 		n.die()
 		n.start()

@@ -1,16 +1,19 @@
 package journal
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
 	"github.com/lampause/lampause/journal/quota"
@@ -144,18 +147,18 @@ func TestFlush(t *testing.T) {
 	server := make(chan struct{})
 	var asked atomic.Int32
 	r.j.env.Disk.Before = func(string) error { asked.Add(1); <-server; return nil }
-	r.ok(r.j.Flush(t.Context()))
+	r.ok(r.j.Flush(t.Context(), noWriters))
 	if asked.Load() > 0 {
 		t.Error("the disk is this machine's own")
 	}
 	r.j.volumes[0].store.Remote = true
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
-	if err := r.j.Flush(ctx); !errors.Is(err, context.Canceled) {
+	if err := r.j.Flush(ctx, noWriters); !errors.Is(err, context.Canceled) {
 		t.Errorf("the server does not answer: %v", err)
 	}
 	close(server)
-	r.ok(r.j.Flush(t.Context()))
+	r.ok(r.j.Flush(t.Context(), noWriters))
 	r.j.wg.Wait() // for the first request, which was given up
 	if n := asked.Load(); n != 2 {
 		t.Errorf("asked %d times", n)
@@ -180,7 +183,7 @@ func TestFlushInTheBackground(t *testing.T) {
 	place := v.store.Place.FD
 	v.store.Place.FD = -1
 	flushed := make(chan error)
-	go func() { flushed <- r.j.Flush(context.WithoutCancel(t.Context())) }()
+	go func() { flushed <- r.j.Flush(context.WithoutCancel(t.Context()), noWriters) }()
 	select {
 	case <-asked:
 	case err := <-flushed:
@@ -250,4 +253,50 @@ func TestUntried(t *testing.T) {
 	r.ok(SetTried(above, ""))
 	r.ok(SetTried(above, ""))
 	warned(1)
+}
+
+func noWriters() []Writer { return nil }
+
+// BeeGFS keeps the last writes to an open file where syncfs(2) does not send them.
+func TestFlushSyncsOpenFiles(t *testing.T) {
+	r := newRig(t)
+	r.j.volumes[0].store.Remote = true
+	r.create("log", "1")
+	f, err := os.OpenFile(filepath.Join(r.dir, "log"), os.O_WRONLY|os.O_APPEND, 0)
+	r.ok(err)
+	defer f.Close()
+	var synced atomic.Int32
+	r.j.env.Disk.Before = func(string) error { synced.Add(1); return nil }
+	r.ok(r.j.Flush(t.Context(), func() []Writer { return []Writer{{File: procfs.OwnFD(int(f.Fd())), Append: true}} }))
+	if n := synced.Load(); n != 2 {
+		t.Errorf("%d requests, want one for the file system and one for the file", n)
+	}
+}
+
+// BeeGFS does not move a file to another directory while any client has it open.
+func TestOpenFilesCannotMove(t *testing.T) {
+	for _, refusal := range []error{unix.EBUSY, unix.EXDEV} {
+		r := newRig(t)
+		r.create("log", "old")
+		r.begin(1)
+		want := snapshot(t, r.dir)
+		r.rename("log", "log.1")
+		r.create("log", "")
+		r.create("input", "new")
+		refused := 0
+		r.j.env.Disk.Before = func(op string) error {
+			if op != "rename" || !bytes.Contains(debug.Stack(), []byte(".MoveDir(")) { // the others are of directories
+				return nil
+			}
+			refused++
+			return refusal
+		}
+		for _, n := range r.back(1, "a") {
+			t.Error(n)
+		}
+		if same(t, want, snapshot(t, r.dir)); refused == 0 {
+			t.Error("nothing was moved")
+		}
+		r.j.env.Disk.Before = nil
+	}
 }

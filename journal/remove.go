@@ -3,7 +3,6 @@ package journal
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -36,10 +35,7 @@ func Remove(c Config) error {
 	}
 	j := newJournal(c, true)
 	var errs []error
-	keepsStart := slices.ContainsFunc(c.places(), func(place string) bool {
-		_, err := os.Lstat(filepath.Join(place, keptStart))
-		return err == nil
-	})
+	awaited := slices.ContainsFunc(c.places(), isAwaited)
 	for _, name := range c.allPlaces() {
 		place, err := vfs.OpenDir(unix.AT_FDCWD, name)
 		if err == unix.ENOENT || err == unix.ENOTDIR {
@@ -49,7 +45,7 @@ func Remove(c Config) error {
 			v := j.newVolume(place.Mount)
 			v.store.Place, v.store.Remote, v.store.Format = place, vfs.IsRemote(place), 1
 			j.addVolume(v)
-			if v.findRoots(c); len(v.store.Roots) > 0 || !keepsStart {
+			if v.findRoots(c); len(v.store.Roots) > 0 || !awaited {
 				err = v.remove(j.rollbackOf(v))
 			}
 		}
@@ -87,19 +83,7 @@ const stored = "stored"
 // outlive the current run; Needed reports that. Keep creates no journals.
 //
 // Expected errors: those of the file system.
-func Keep(c Config, dir string) error {
-	if err := CheckVersion(c); err != nil {
-		return err
-	}
-	var errs []error
-	for _, name := range c.places() {
-		err := os.Symlink(dir, filepath.Join(name, stored))
-		if err != nil && !vfs.Absent(err) && !errors.Is(err, fs.ErrExist) {
-			errs = append(errs, fmt.Errorf("journal: %w", err))
-		}
-	}
-	return errors.Join(errs...)
-}
+func Keep(c Config, dir string) error { return makeLinks(c, stored, dir) }
 
 // Unkeep undoes Keep: the directory has nothing from which the job could be restarted.
 //

@@ -82,7 +82,7 @@ func TestNewFilesTakeOneInode(t *testing.T) {
 		for i := range n {
 			r.create(fmt.Sprint(claim, "/", i), "x")
 		}
-		r.ok(r.j.Flush(t.Context()))
+		r.ok(r.j.Flush(t.Context(), noWriters))
 		if got := count() - before; got < n || got > n+10 {
 			t.Errorf("%d files take %d inodes in the journal", n, got)
 		}

@@ -277,11 +277,26 @@ func (j *Journal) send(ctx context.Context, writers []Writer) (late map[int]bool
 
 // Flush sends all of this node's writes to the file servers: data that arrived later would change files that
 // have been rolled back. All processes of the job must be frozen, and every node calls Flush before any calls
-// Back. If the processes resume meanwhile, they need not wait for the servers.
+// Back. If the processes resume meanwhile, they need not wait for the servers. writers lists what they have open for
+// writing: BeeGFS buffers such files outside of the page cache, where syncfs(2) does not look.
 //
 // Expected errors: that of ctx, when a server takes longer.
-func (j *Journal) Flush(ctx context.Context) error {
-	for _, done := range j.flush() {
+func (j *Journal) Flush(ctx context.Context, writers func() []Writer) error {
+	waits := j.flush()
+	if len(waits) > 0 {
+		done := make(chan struct{})
+		waits = append(waits, done)
+		j.wg.Go(func() {
+			late := j.send(ctx, writers())
+			for len(late) > 0 && ctx.Err() == nil {
+				late = j.send(ctx, writers())
+			}
+			if len(late) == 0 {
+				close(done)
+			}
+		})
+	}
+	for _, done := range waits {
 		select {
 		case <-done:
 		case <-ctx.Done():

@@ -12,6 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/host/lease"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -23,6 +25,7 @@ const (
 	settle step = "settle" // make a directory for the trial in Dir, and forget earlier ones
 	leave  step = "leave"  // remove it; By is what to remember in Dir
 	lock   step = "lock"   // try to lock a file in Dir, and keep the lock
+	claim  step = "lease"  // likewise for the lease by which a run of a batch job shows that it lives
 	unlock step = "unlock"
 	open   step = "open" // begin a round in Dir
 	act    step = "act"  // change files
@@ -46,10 +49,11 @@ type Order struct {
 
 // Answer is a host's reply to an Order.
 type Answer struct {
-	Dir   string            `json:"dir,omitempty"`
-	Had   bool              `json:"had,omitempty"` // somebody else has the lock
-	Notes []string          `json:"notes,omitempty"`
-	Files map[string]string `json:"files,omitempty"`
+	Dir     string            `json:"dir,omitempty"`
+	Had     bool              `json:"had,omitempty"` // somebody else has the lock
+	NoLocks bool              `json:"no_locks,omitempty"`
+	Notes   []string          `json:"notes,omitempty"`
+	Files   map[string]string `json:"files,omitempty"`
 }
 
 const (
@@ -61,6 +65,7 @@ const (
 type Host struct {
 	made     string // by settle
 	lock     *os.File
+	lease    *lease.Lease
 	dir      string
 	journals []*journal.Journal
 	actors   []*journal.Actor
@@ -88,6 +93,9 @@ func (h *Host) letGo() error {
 	if h.lock != nil {
 		errs = append(errs, h.lock.Close())
 	}
+	if h.lease != nil {
+		errs = append(errs, h.lease.Close())
+	}
 	*h = Host{made: h.made}
 	return errors.Join(errs...)
 }
@@ -109,6 +117,11 @@ func (h *Host) Do(ctx context.Context, o Order) (a Answer, err error) {
 		}
 	case lock:
 		a.Had, err = h.take(o.Dir)
+	case claim:
+		h.lease, err = new(lease.Claimant).Take(filepath.Join(o.Dir, "lease"), func() {})
+		if a.Had, a.NoLocks = errors.Is(err, statefile.ErrLocked), errors.Is(err, statefile.ErrNoLocks); a.Had || a.NoLocks {
+			err = nil
+		}
 	case unlock:
 		err = h.letGo()
 	case open:
@@ -119,7 +132,7 @@ func (h *Host) Do(ctx context.Context, o Order) (a Answer, err error) {
 		a.Notes, err = h.each(func(j *journal.Actor) ([]string, error) { return j.Begin(ctx, o.Epoch) })
 	case flush:
 		journal.Glance(h.dir) // fills the cache with what is about to be undone
-		err = h.journals[0].Flush(ctx)
+		_, err = h.each(func(j *journal.Actor) ([]string, error) { return nil, j.Flush(ctx) })
 	case back:
 		a.Notes, err = h.each(func(j *journal.Actor) ([]string, error) { return j.Back(ctx, o.Epoch, o.Claim) })
 	case resume:

@@ -29,6 +29,26 @@ func (t *trial) locks(ctx context.Context) bool {
 	return true
 }
 
+// leases has all hosts try to begin a run of a batch job that lives on the first one.
+func (t *trial) leases(ctx context.Context) bool {
+	well := true
+	for i, w := range t.ways {
+		a, err := w.Do(ctx, Order{Step: claim, Dir: t.dir})
+		if err == nil && i > 0 && !a.Had {
+			err = fmt.Errorf("does not see that a job runs on %s", t.ways[0].Host)
+		}
+		if a.NoLocks {
+			t.found = append(t.found, Finding{Check: Runs, Detail: "not here, which has no locks: batch jobs need --lam-dir"})
+			return true
+		}
+		well = t.say(Runs, w.Host, err) && well
+	}
+	if _, ended := t.all(ctx, Runs, Order{Step: unlock}); ended && well && len(t.ways) > 1 {
+		t.found = append(t.found, Finding{Check: Runs, Detail: "from all hosts"})
+	}
+	return well
+}
+
 // storm changes files and rolls them back, in several rounds.
 func (t *trial) storm(ctx context.Context, long time.Duration) {
 	began := time.Now()

@@ -38,6 +38,7 @@ const (
 	Place = "a directory to try it in"
 	Seen  = "files are seen"
 	Locks = "file locks"
+	Runs  = "running jobs are seen"
 	Back  = "files go back"
 	Gone  = "nothing is left"
 )
@@ -57,7 +58,7 @@ func Run(ctx context.Context, dir string, long time.Duration, ways []Way) []Find
 	within, stop := context.WithTimeout(ctx, most)
 	defer stop()
 	a, err := ways[0].Do(within, Order{Step: settle, Dir: dir})
-	if t.dir = a.Dir; t.say(Place, ways[0].Host, err) && t.locks(within) {
+	if t.dir = a.Dir; t.say(Place, ways[0].Host, err) && t.locks(within) && t.leases(within) {
 		t.storm(within, long)
 	}
 	t.leave(ctx, dir)

@@ -51,6 +51,7 @@ func TestFaults(t *testing.T) {
 				a.Files["a"] = "old"
 			}
 		}, Seen + " h2 sees other files than h1: a"},
+		"two runs": {func(_ Order, a *Answer) { a.Had = false }, Runs + " h2 does not see that a job runs on h1"},
 		"elsewhere": {func(o Order, a *Answer) {
 			if o.Step == back {
 				a.Notes = []string{"a stays"}
@@ -102,7 +103,7 @@ func TestLocalLocksAreNoFault(t *testing.T) {
 	do := all[1].Do
 	all[1].Do = func(ctx context.Context, o Order) (Answer, error) {
 		a, err := do(ctx, o)
-		a.Had = false
+		a.Had = a.Had && o.Step != lock
 		return a, err
 	}
 	for _, f := range Run(t.Context(), t.TempDir(), 0, all) {

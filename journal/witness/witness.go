@@ -116,7 +116,7 @@ func (w *Witness) open(o Order) error {
 		}
 		return fmt.Errorf("%w: %w", ErrNone, err)
 	}
-	j.WatchCloses(func() []journal.Writer { return writing("/proc", anyNumber) })
+	j.WatchCloses(func() []journal.Writer { return allWriters() })
 	w.reads = o.Reads || len(o.Watched)+len(o.Relayed) > 0 || o.Shared && j.CachesNames()
 	w.relayed, w.relay, w.eager = o.Relayed, o.Relay, o.Detached
 	w.watched.set(o.Watched)
@@ -167,7 +167,7 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 	case Drop:
 		err = w.files.Drop(o.Epoch)
 	case Flush:
-		if err = w.files.Flush(ctx); err == nil {
+		if err = w.files.Flush(ctx, allWriters); err == nil {
 			w.files.Suspect(w.unseen)
 		}
 	case Back:
@@ -182,8 +182,8 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 	case Overtaken:
 		a.Overtaken, err = w.files.Overtaken()
 	case Confess:
-		if err = w.files.Flush(ctx); err == nil {
-			err = w.files.Confess(o.Node, writing("/proc", anyNumber), o.Playing)
+		if err = w.files.Flush(ctx, allWriters); err == nil {
+			err = w.files.Confess(o.Node, allWriters(), o.Playing)
 		}
 	case Overruns:
 		if !w.looking.TryLock() {

@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -106,17 +107,21 @@ func writing(procDir string, among func(fd int) bool) []journal.Writer {
 	return asWriters(all)
 }
 
+// allWriters lists the descriptors that the job's processes have open for writing.
+func allWriters() []journal.Writer { return writing("/proc", anyNumber) }
+
 // descriptor is one that a process has open for writing.
 type descriptor struct {
 	pid, fd int
 	path    string // in /proc
 	file    inode
 	appends bool
+	leased  bool
 }
 
 func asWriters(all []descriptor) (out []journal.Writer) {
 	for _, d := range all {
-		out = append(out, journal.Writer{File: d.path, Append: d.appends})
+		out = append(out, journal.Writer{File: d.path, Append: d.appends, Leased: d.leased})
 	}
 	return out
 }
@@ -144,7 +149,7 @@ func descriptors(procDir string, among func(fd int) bool) (out []descriptor, fai
 			text, err := os.ReadFile(dir + "info/" + strconv.Itoa(fd))
 			if info, bad := procfs.ParseFDInfo(text); !fails(cmp.Or(err, bad)) && info.Flags&unix.O_ACCMODE != unix.O_RDONLY {
 				d.file, _ = identify(d.path)
-				d.appends = info.Flags&unix.O_APPEND != 0
+				d.appends, d.leased = info.Flags&unix.O_APPEND != 0, bytes.Contains(text, []byte(" LEASE "))
 				out = append(out, d)
 			}
 		}

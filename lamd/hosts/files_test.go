@@ -29,7 +29,7 @@ func TestTryFiles(t *testing.T) {
 		second, dir string
 		want        map[string]doctor.Status
 	}{
-		{"h2", here, map[string]doctor.Status{trial.Locks: doctor.OK, trial.Back: doctor.OK}},
+		{"h2", here, map[string]doctor.Status{trial.Locks: doctor.OK, trial.Runs: doctor.OK, trial.Back: doctor.OK}},
 		{"gone", here, map[string]doctor.Status{checkAccess: doctor.Missing}},
 		{"h2", here + "/none", map[string]doctor.Status{trial.Place: doctor.Missing}},
 	} {

@@ -64,7 +64,7 @@ var ErrLocked = errors.New("locked")
 // ErrNoLocks says that a file system does not support locks.
 var ErrNoLocks = errors.New("its file system has no locks (Lustre needs the mount option flock, NFS its lock service)")
 
-// Lock opens path, creating it, and takes an exclusive flock on it without
+// Lock opens path, creating it, and takes an exclusive lock on it without
 // waiting. The lock lives as long as any duplicate of the returned file is open,
 // in whatever process.
 //
@@ -75,7 +75,7 @@ func Lock(path string) (*os.File, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := flock(f); err != nil {
+		if err := lockBoth(f); err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
 		// The previous owner may have removed the file between open and flock;
@@ -100,11 +100,27 @@ func IsLocked(path string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	err = flock(f)
+	err = lockBoth(f)
 	if errors.Is(err, ErrLocked) {
 		return true, f.Close()
 	}
 	return false, errors.Join(err, f.Close())
+}
+
+// lockBoth takes the two kinds of lock: GPFS shares only that of fcntl(2) between nodes, and earlier releases know only
+// that of flock(2). On a file system that maps one onto the other, they may exclude each other, and one is enough.
+func lockBoth(f *os.File) error {
+	set := func(kind int16) error { return unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: kind}) }
+	if err := set(unix.F_WRLCK); errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
+		return fmt.Errorf("%s: %w", f.Name(), ErrLocked)
+	}
+	err := flock(f)
+	if errors.Is(err, ErrLocked) && set(unix.F_UNLCK) == nil {
+		if err = flock(f); err == nil {
+			_ = set(unix.F_WRLCK) // in case another holder has just left
+		}
+	}
+	return err
 }
 
 func flock(f *os.File) error {

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 // Whoever reads a file that is replaced finds the old or the new text, and
@@ -64,4 +66,30 @@ func TestLockFollowsTheName(t *testing.T) {
 		t.Error(err)
 	}
 	locked(false)
+}
+
+// GPFS shows other nodes only the one kind, and earlier releases take only the other.
+func TestBothKindsOfLock(t *testing.T) {
+	for kind, take := range map[string]func(*os.File) error{
+		"fcntl": func(f *os.File) error {
+			return unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
+		},
+		"flock": flock,
+	} {
+		path := filepath.Join(t.TempDir(), "lock")
+		own, err1 := Lock(path)
+		other, err2 := os.OpenFile(path, os.O_RDWR, 0)
+		if err := errors.Join(err1, err2); err != nil {
+			t.Fatal(err)
+		}
+		if take(other) == nil {
+			t.Errorf("%s does not see our lock", kind)
+		}
+		if err := errors.Join(own.Close(), take(other)); err != nil {
+			t.Fatal(err)
+		}
+		if held, err := IsLocked(path); !held || errors.Join(err, other.Close()) != nil {
+			t.Errorf("we do not see the lock of %s: %v", kind, err)
+		}
+	}
 }

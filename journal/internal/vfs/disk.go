@@ -200,6 +200,10 @@ func (d Disk) removeListed(dir int, name string) error {
 // MoveDir moves a file, or a directory that may be protected against changes.
 func (d Disk) MoveDir(from int, old string, f File, to int, name string) error {
 	err := d.Rename(from, old, to, name, 0)
+	// BeeGFS refuses to move a file that any client has open, but links it.
+	if (errors.Is(err, unix.EBUSY) || errors.Is(err, unix.EXDEV)) && !f.Is(unix.S_IFDIR) && !IsSilly(old) && d.Link(from, old, to, name) == nil {
+		return d.Unlink(from, old)
+	}
 	if !errors.Is(err, unix.EACCES) || !f.Is(unix.S_IFDIR) || f.Stat.Mode&0o200 != 0 {
 		return err
 	}

@@ -72,10 +72,10 @@ measures the networks between them on the daemons' ports, which must be free, an
 which network a job would get.
 
 File systems:
---files tests, for up to a minute, whether all hosts see rolled-back files correctly. Run
-it from two or more hosts for each shared file system, and again when its server or mount
-options change. A pass leaves DIR/.lampause.tried, which ends the warning about an
-untested file system for jobs below DIR.`
+--files tests, for up to a minute, whether all hosts see rolled-back files correctly, also
+open ones, and that a batch job runs. Run it from two or more hosts for each shared file
+system, and again when its server or mount options change. A pass leaves
+DIR/.lampause.tried, which ends the warning about an untested file system for jobs below DIR.`
 
 // doctorCommand is lam doctor, with its flags.
 type doctorCommand struct {
