@@ -24,6 +24,7 @@ import (
 	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/membership"
 	"github.com/lampause/lampause/scheduler"
+	"github.com/lampause/lampause/scheduler/conduct"
 )
 
 // Config is what a daemon is started with. It is read-only after New.
@@ -58,6 +59,7 @@ type Config struct {
 	keepSuperseded bool
 	commonDir      string // on a shared file system: it has the images of all nodes, in place of their StateDir
 	polled         job.PolledLimit
+	await          conduct.Await
 	hangGrace      time.Duration // how long another daemon may be stopped before its node counts as dead; 0 = the defaults
 
 	// Peers are the nodes of the cluster as known at boot, this one included.

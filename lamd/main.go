@@ -109,6 +109,8 @@ func parseArgs(args []string, out io.Writer) (Config, error) {
 	fs.Var(usertext.DurationFlag(&cfg.health.Timeout, nodeapi.HealthTimeout), "health-timeout", "`duration` after which a health check is killed, and has failed")
 	fs.Var(usertext.DurationFlag(&cfg.Orphan, lease.Orphan), "orphan", "`duration` for which pods stand still without their cluster before they end")
 	fs.Var(usertext.DurationFlag(&cfg.hangGrace, 0), "hang-grace", "`duration` for which another daemon may be stopped before its node counts as dead (default: a few seconds)")
+	fs.Var(usertext.DurationFlag(&cfg.await.Limit, 0), "await", "`duration` for which jobs stand still for a silent node that no spare can replace; set by lam")
+	fs.StringVar((*string)(&cfg.await.Needed), "needed", "", "`node` that no spare can replace; set by lam")
 	fs.BoolVar(&cfg.keepSuperseded, "keep-superseded", false, "leave it to the client to remove the older checkpoint from a shared directory that is short of room; set by lam")
 	fs.StringVar(&cfg.commonDir, "common-dir", "", "directory on a shared file system in which all nodes keep their images, and link those of the others; the client then asks for the periodic checkpoints; set by lam")
 	fs.Func("polled-memory", "the memory limit that a batch system enforces on this node by polling, as `JSON`; set by lam", func(text string) error {

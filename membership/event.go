@@ -66,6 +66,9 @@ type Event struct {
 	// event; 0 otherwise.
 	Doubt time.Duration
 
+	// Refuses is set for a dead member whose host answers, but has no daemon.
+	Refuses bool
+
 	// More is set on all but the last Dead event of one batch: several nodes
 	// that died together (a rack) are one recovery.
 	More bool

@@ -471,7 +471,7 @@ func (t *table) enter(now time.Duration, p *peer, k Kind, s Source) {
 		if !p.doubt {
 			p.doubtAt = now
 		}
-		ev.Doubt = now - p.doubtAt
+		ev.Doubt, ev.Refuses = now-p.doubtAt, p.hostUp && !p.hangs
 		p.doubt = false
 		p.rejoinPause = t.tun.RejoinEvery
 		p.rejoinAt = now + p.rejoinPause

@@ -64,7 +64,7 @@ func (t *txn) store(c *Store) *apierror.Error {
 }
 
 // Finished reports whether a job whose files were subject to rollback has ended by itself. Its files are then
-// final.
+// final, unless it belongs to a batch job: that goes back to its checkpoint if it dies before it has recorded the end.
 func (j *Job) Finished() bool { return j.State == job.Done && j.Spec.Undoes() }
 
 // giveUpAfter forgets the epochs after e, because the job continues from e. They stay in the directory until

@@ -69,6 +69,13 @@ func (c *Client) RestartFrom(ctx context.Context, from Shared) (s Submitted, err
 	return s, err
 }
 
+// DeclareLost tells the leader that a node will not answer again. A later leader has to be told again.
+//
+// Expected errors: *apierror.Error; ErrNoDaemon.
+func (c *Client) DeclareLost(ctx context.Context, node job.NodeID) error {
+	return c.command(ctx, "/v1/nodes/"+url.PathEscape(string(node))+"/lost", nil)
+}
+
 // Release lets other clusters restart soon what is in shared directories: this one is about
 // to be halted. A job that runs on is found there again some seconds later.
 //

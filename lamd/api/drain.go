@@ -19,6 +19,19 @@ import (
 	"github.com/lampause/lampause/scheduler/conduct"
 )
 
+// declareLost takes the word of a batch job that a node will not answer again.
+func (a *API) declareLost(r *http.Request) (any, error) {
+	if c, ok := control.CallerOf(r.Context()); !ok || !c.May(uint32(os.Getuid())) { //nolint:gosec // a uid
+		return nil, apierror.New(apierror.Forbidden, "only the user who runs the daemons may declare a node lost")
+	}
+	n, ok := a.cfg.State().Nodes[job.NodeID(r.PathValue("node"))]
+	if !ok {
+		return nil, apierror.New(apierror.NoSuch, "there is no node %q: `lam nodes` lists them", r.PathValue("node"))
+	}
+	a.cfg.Lead.Event(conduct.Evidence{Node: scheduler.NodeRef{Node: n.ID, Boot: n.Boot}, Source: "batch job", Final: true})
+	return struct{}{}, nil
+}
+
 // drain keeps nodes free of ranks, and answers once every rank that can leave them has
 // left. It may be repeated.
 func (a *API) drain(w http.ResponseWriter, r *http.Request) {

@@ -26,6 +26,7 @@ import (
 type Conductor interface {
 	Term() (uint64, bool) // false while this node does not lead
 	Suspects(ctx context.Context) map[job.NodeID]bool
+	Event(conduct.Event)
 	Verb(ctx context.Context, v conduct.Verb) (conduct.Answer, error)
 	Contact(ctx context.Context, j *scheduler.Job, said control.Word) (control.Word, error)
 	Awaited(j *scheduler.Job) bool // its mpirun may still wait for it
@@ -104,6 +105,7 @@ func (a *API) Handler() http.Handler {
 	get(mux, "POST /v1/jobs/{job}/vacate", a.vacate)
 	get(mux, "POST /v1/restart", a.restartFrom)
 	get(mux, "POST /v1/release", a.release)
+	get(mux, "POST /v1/nodes/{node}/lost", a.declareLost)
 	get(mux, "POST /v1/sweep", a.sweep)
 	get(mux, "POST /v1/jobs/{job}/kill", a.verb(conduct.Verb{Kind: conduct.VerbKill, Code: 128 + 9, Reason: "killed by its user"}))
 	get(mux, "POST /v1/jobs/{job}/preflight", a.preflight)

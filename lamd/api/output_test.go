@@ -280,6 +280,8 @@ type leads uint64
 
 func (l leads) Term() (uint64, bool) { return uint64(l), l != 0 }
 
+func (leads) Event(conduct.Event) {}
+
 func (leads) Suspects(context.Context) map[job.NodeID]bool { return nil }
 
 func (leads) Awaited(j *scheduler.Job) bool { return j.Spec.NoQuorum > 0 }

@@ -24,7 +24,6 @@ import (
 	"github.com/lampause/lampause/internal/doctor"
 	"github.com/lampause/lampause/internal/fabriccheck"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/trial"
@@ -88,7 +87,7 @@ func converse(ctx context.Context, args []string, in io.Reader, out io.Writer, v
 			}
 			r, a.idleLooks = next, 0
 		}
-		if a.leaving && !a.cut.IsZero() {
+		if a.leaving {
 			look.Reset(pollEvery)
 		}
 		if r.Do == "" {
@@ -137,13 +136,15 @@ const Shipped = "--shipped"
 type agent struct {
 	version string
 	shipped bool           // and no node has the program yet
+	dirs    paths.Dirs     // as look has chosen them
 	ports   *ports         // nil: not listening yet
 	host    *local.Host    // nil: not started, or to be kept
 	told    chan os.Signal // signals to end, while the agent holds a node
 
-	heir    *Heir     // nil: the node ends with the conversation
-	cut     time.Time // when the conversation broke off, if it did
-	leaving bool      // the batch system wants the node to end
+	heir     *Heir     // nil: the node ends with the conversation
+	cut      time.Time // when the conversation broke off, if it did
+	leaving  bool      // the batch system wants the node to end
+	askedWhy bool
 
 	unanswered int      // questions in a row that the cluster has not answered
 	idleLooks  int      // since the last request
@@ -277,59 +278,8 @@ func (a *agent) look(ctx context.Context, o lookOrder) (Facts, error) {
 	if err := f.place(o); err != nil {
 		return f, err
 	}
-	f.Cluster = local.Belongs(f.Dirs)
+	a.dirs, f.Cluster = f.Dirs, local.Belongs(f.Dirs)
 	return f, nil
-}
-
-// place chooses the directories of a node.
-func (f *Facts) place(o lookOrder) error {
-	env := paths.OSEnv()
-	var err error
-	f.Dirs, err = paths.Host(paths.Env{UID: env.UID, Temp: env.Temp, Get: func(key string) string {
-		switch {
-		case key == "LAM_RUNTIME_DIR" && o.RuntimeDir != "":
-			return o.RuntimeDir
-		case key == "LAM_STATE_DIR" && o.StateDir != "":
-			return o.StateDir
-		}
-		return env.Get(key)
-	}})
-	if err != nil {
-		return apierror.New(apierror.Refused, "%w", err).WithExit(job.ExitConfig)
-	}
-	host, err := os.Hostname()
-	if err != nil {
-		return err
-	}
-	f.State = strings.ReplaceAll(f.State, paths.HostField, host)
-	return f.placeState(o.StateDir != "")
-}
-
-// placeState makes sure that images go to a disk of the host's own: copies on one file
-// server would all be lost with it.
-func (f *Facts) placeState(chosen bool) error {
-	const elsewhere = "/var/tmp"
-	_, fs, err := filesys.Nearest(f.State)
-	if err != nil {
-		return err
-	}
-	if name := fs.Kind.NetworkName(); name != "" {
-		if chosen {
-			f.Notes = append(f.Notes, fmt.Sprintf("%s is on %s: all copies of an image may be lost together", f.State, name))
-			f.State = filepath.Join(f.State, f.Hostname) // other hosts share the directory
-		} else {
-			f.State = filepath.Join(elsewhere, "lam-"+strconv.Itoa(f.UID))
-			if _, fs, err = filesys.Nearest(f.State); err != nil {
-				return err
-			}
-			if name := fs.Kind.NetworkName(); name != "" {
-				return apierror.New(apierror.Refused, "no disk of its own: %s is on %s, too; set LAM_STATE_DIR to a directory that each host has for itself",
-					elsewhere, name).WithExit(job.ExitConfig)
-			}
-		}
-	}
-	f.FreeBytes = fs.Free
-	return nil
 }
 
 // links lists the addresses of this host.

@@ -29,6 +29,7 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/trust"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
@@ -214,7 +215,8 @@ func (b *boot) started(do func(*host) error) error {
 	})
 }
 
-// refusal joins what went wrong, by host. Its code is Unavailable if hosts were only lost or silent.
+// refusal joins what went wrong, by host. Its code is Unavailable if hosts were only lost or silent, or if a batch job
+// may get other hosts that are like the rest.
 func (b *boot) refusal(errs []error) error {
 	var lines []string
 	exit, code := 0, apierror.Unavailable
@@ -226,6 +228,9 @@ func (b *boot) refusal(errs []error) error {
 				code = apierror.Refused
 			}
 		}
+	}
+	if b.o.Told != nil && len(lines) < len(b.hosts) {
+		code = apierror.Unavailable
 	}
 	switch len(lines) {
 	case 0:
@@ -257,19 +262,17 @@ func (b *boot) call(ctx context.Context, h *host) error {
 		return err
 	}
 	h.s.told = b.o.Told
-	order := lookOrder{RuntimeDir: b.o.RuntimeDir, StateDir: b.o.StateDir, Stalled: b.stalled, Rota: rotaOf(slices.Index(b.hosts, h), len(b.hosts))}
+	order := lookOrder{RuntimeDir: b.o.RuntimeDir, StateDir: b.o.StateDir, Movable: b.o.Told != nil, Stalled: b.stalled}
+	order.Rota = rotaOf(slices.Index(b.hosts, h), len(b.hosts))
 	return h.s.ask(ctx, doLook, order, &h.facts)
 }
-
-// lowSpace is the free space below which a disk counts as full: the log and the first images would not fit.
-const lowSpace = 64 << 20
 
 // fits refuses a host that cannot have a node.
 func (b *boot) fits(f Facts) error {
 	switch {
 	case f.Version != b.o.Version:
 		return apierror.New(apierror.Refused, "its lamd is %s, this one %s; install the same on all hosts, or use --ship", f.Version, b.o.Version).WithExit(job.ExitConfig)
-	case f.FreeBytes < lowSpace:
+	case f.FreeBytes < filesys.LowSpace:
 		return apierror.New(apierror.NoSpace, "the disk of %s is full (%d MB free); make room, or set LAM_STATE_DIR to a directory on another one",
 			f.State, f.FreeBytes>>20).WithExit(job.ExitConfig)
 	}
@@ -394,7 +397,7 @@ func (b *boot) connect(ctx context.Context) error {
 		return err
 	}
 	var first error
-	for _, w := range ways {
+	for _, w := range slices.Repeat(ways, reachTries) {
 		err := b.try(ctx, w)
 		if err == nil {
 			b.say("network: %s", w.describe())
@@ -414,7 +417,7 @@ func (b *boot) connect(ctx context.Context) error {
 		}
 		first = cmp.Or(first, err)
 	}
-	return apierror.New(apierror.Refused, "%w", first).WithExit(job.ExitNoNodes)
+	return apierror.New(apierror.Unavailable, "%w", first).WithExit(job.ExitNoNodes)
 }
 
 // ways lists the networks that may connect the hosts, the best first.

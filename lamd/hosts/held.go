@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"os"
 	"os/exec"
 	"os/signal"
 	"slices"
@@ -14,14 +15,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 )
 
 // Held is a cluster whose nodes are processes of its launcher for as long as they live. So
 // they belong to the steps of a batch job, which accounts for them and ends them.
 type Held struct {
-	b     *boot
-	Ended <-chan struct{} // closed when no launcher is left
+	b    *boot
+	Dirs paths.Dirs        // of the caller's host
+	Ends <-chan job.NodeID // the hosts whose agents have ended; closed when none is left
 }
 
 // Hold is Boot for a cluster that ends with its caller, or with the heir if the caller's
@@ -30,7 +33,7 @@ type Held struct {
 // Expected errors: those of Boot.
 func Hold(ctx context.Context, o Options, heir Heir) (*Held, error) {
 	b := newBoot(o)
-	b.stalled = heir.NoMajority
+	b.stalled = heir.Silent
 	_, err := b.bringUp(ctx)
 	if err == nil && len(heir.Command) > 0 {
 		err = b.each(func(h *host) error { return h.s.ask(ctx, doHeir, heir, nil) })
@@ -44,16 +47,21 @@ func Hold(ctx context.Context, o Options, heir Heir) (*Held, error) {
 
 // hold follows the agents until they end.
 func (b *boot) hold() *Held {
-	ended := make(chan struct{})
+	ends := make(chan job.NodeID, len(b.hosts))
 	var all sync.WaitGroup
 	for _, h := range b.hosts {
-		all.Go(h.s.follow)
+		all.Go(func() {
+			h.s.follow()
+			ends <- job.NodeID(h.entry.Host)
+		})
 	}
 	go func() { // ends with the launchers, which End sees to
-		defer close(ended)
+		defer close(ends)
 		all.Wait()
 	}()
-	return &Held{b, ended}
+	here, _ := thisMachine() // else it is the first, as usual
+	own := slices.IndexFunc(b.hosts, func(h *host) bool { return h.facts.Machine == here })
+	return &Held{b, b.hosts[max(own, 0)].facts.Dirs, ends}
 }
 
 // acknowledgeMax is how long a node that may be dead has to confirm that it ends.
@@ -77,7 +85,8 @@ func (h *Held) End(nodes []control.Node) {
 		_ = json.NewEncoder(o.s.in).Encode(request{Do: doEnd}) // fails when it has ended
 	}
 	h.b.close()
-	<-h.Ended
+	for range h.Ends { //nolint:revive // until it is closed
+	}
 }
 
 // FailLast kills all processes of the cluster on its last host that is no spare, unless that is the first.
@@ -99,9 +108,9 @@ type Heir struct {
 	Command []string   `json:"command"` // exits with 0 once it has halted the cluster; given the extra argument Leaving, it must end what runs
 	// Grace is how long the command may take to end once the batch system wants that.
 	Grace time.Duration `json:"grace_ns"`
-	// NoMajority runs now and then on every other node while the cluster does not answer. It exits with 0 if
-	// the node is to end.
-	NoMajority []string `json:"no_majority,omitempty"`
+	// Silent runs now and then on every other node while the caller's host or the cluster does not answer, and once
+	// with the extra argument Leaving. It exits with 0 if the node is to end.
+	Silent []string `json:"silent,omitempty"`
 }
 
 // Leaving tells an heir that the batch system wants the job to end.
@@ -121,6 +130,10 @@ func (a *agent) succeed(ctx context.Context) (over bool) {
 	if a.heir == nil {
 		return a.bootAbandoned(ctx)
 	}
+	if a.leaving && !a.askedWhy { // the batch system may be ending the job because it has lost the caller's host
+		a.askedWhy = true
+		a.askBatchSystem(ctx, Leaving)
+	}
 	if a.host.Ended() {
 		return true
 	}
@@ -128,7 +141,7 @@ func (a *agent) succeed(ctx context.Context) (over bool) {
 	if err != nil {
 		nodes = nil // the daemon may come back
 	}
-	if a.abandoned(ctx, err == nil) {
+	if a.abandoned(ctx, slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Node == a.heir.Of && n.State != "suspect" })) {
 		return true
 	}
 	mine, over := a.turn(a.host.Node(), nodes)
@@ -141,23 +154,35 @@ func (a *agent) succeed(ctx context.Context) (over bool) {
 	if a.leaving {
 		line = append(line, Leaving)
 	}
-	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
+	cmd := a.command(ctx, line)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a signal to the step reaches it once
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(unix.SIGTERM) }, a.heir.Grace
 	return cmd.Run() == nil // it reports the outcome to the user; on failure the next check decides again
 }
 
-// abandoned runs Heir.NoMajority when it is due, and reports whether this node is to end. The pauses grow to
+// command returns one of the heir's, which finds the node of this host.
+func (a *agent) command(ctx context.Context, line []string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
+	cmd.Env = append(os.Environ(), "LAM_RUNTIME_DIR="+a.dirs.Runtime, "LAM_STATE_DIR="+a.dirs.State)
+	return cmd
+}
+
+// abandoned runs Heir.Silent when it is due, and reports whether this node is to end. The pauses grow to
 // minutes, as it asks the batch system.
 func (a *agent) abandoned(ctx context.Context, answered bool) bool {
-	if answered || a.leaving || len(a.heir.NoMajority) == 0 || a.host.Node() == a.heir.Of {
+	if answered || a.leaving {
 		a.unanswered = 0
 		return false
 	}
-	if a.unanswered++; !slices.Contains([]int{4, 8, 16}, a.unanswered) && a.unanswered%32 != 0 {
+	if a.unanswered++; !slices.Contains([]int{1, 2, 4, 8, 16}, a.unanswered) && a.unanswered%32 != 0 {
 		return false
 	}
-	return a.rota.next() && exec.CommandContext(ctx, a.heir.NoMajority[0], a.heir.NoMajority[1:]...).Run() == nil
+	return a.askBatchSystem(ctx)
+}
+
+// askBatchSystem runs Heir.Silent if it is this node's turn, and reports whether that has succeeded.
+func (a *agent) askBatchSystem(ctx context.Context, more ...string) bool {
+	return len(a.heir.Silent) > 0 && a.host.Node() != a.heir.Of && a.rota.next() && a.command(ctx, slices.Concat(a.heir.Silent, more)).Run() == nil
 }
 
 // askersMax is how many nodes ask the batch system at a time: it limits the rate of each user's requests.
@@ -190,7 +215,7 @@ func (a *agent) bootAbandoned(ctx context.Context) bool {
 	if a.idleLooks++; len(a.stalled) == 0 || a.leaving || a.idleLooks%stalledLooks != 0 {
 		return false
 	}
-	return a.rota.next() && exec.CommandContext(ctx, a.stalled[0], a.stalled[1:]...).Run() == nil
+	return a.rota.next() && a.command(ctx, a.stalled).Run() == nil
 }
 
 // turn reports whether this node is to be the heir, because no living node precedes it, or

@@ -54,7 +54,20 @@ func (p Ports) usual() Ports {
 }
 
 // crowdMax is how long clusters that are booted at the same time may compete for ports.
-const crowdMax = 20 * time.Second
+const crowdMax = 3 * time.Second
+
+// firsts returns the first port of each cluster that fits into p, in random order: two boots that tried the same one
+// would collide at each step.
+func (p Ports) firsts() []int {
+	all := rand.Perm(p.clusters())
+	for i := range all {
+		all[i] = p.First + all[i]*perCluster
+	}
+	return all
+}
+
+// overflowFirsts is firsts for when a range is used up. These ports are below those that the kernel gives to clients.
+func overflowFirsts() []int { return Ports{10000, 32767}.firsts()[:64] }
 
 // occupy has the hosts listen on the ports that the cluster is to have. If the cluster may choose, the
 // ports are free on all hosts, and no other cluster that chooses takes them until this one ends.
@@ -66,8 +79,12 @@ func (b *boot) occupy(ctx context.Context, word string) error {
 		return b.occupyDefault(ctx, word)
 	}
 	for begin := time.Now(); ; {
-		for _, i := range rand.Perm(from.clusters()) { // two boots that tried the same order would collide at each step
-			b.settlePorts(from.First + i*perCluster)
+		firsts, last := from.firsts(), time.Since(begin) > crowdMax
+		if last {
+			firsts = overflowFirsts()
+		}
+		for _, first := range firsts {
+			b.settlePorts(first)
 			if busy, err := b.listen(ctx, word); !busy {
 				return err
 			}
@@ -76,8 +93,8 @@ func (b *boot) occupy(ctx context.Context, word string) error {
 		if _, err := b.listen(ctx, word); err != nil { // releases the ports that some hosts hold
 			return err
 		}
-		if time.Since(begin) > crowdMax {
-			return apierror.New(apierror.Refused, "in ports %v there are no %d in a row that are free on all hosts; `ss -tulnp` lists those in use", from, perCluster).WithExit(job.ExitNoNodes)
+		if last {
+			return apierror.New(apierror.Unavailable, "no %d ports in a row are free on all hosts; `ss -tulnp` lists those in use", perCluster).WithExit(job.ExitNoNodes)
 		}
 		wait.Sleep(ctx, rand.N(time.Second))
 	}

@@ -25,6 +25,9 @@ const (
 	askEvery = 200 * time.Millisecond // datagrams may be lost
 )
 
+// reachTries is how often each network is tried. A try asks all hosts first, and so waits for the end of an outage.
+const reachTries = 3
+
 // ports holds the ports of a daemon that has not started yet. A peer that connects, or
 // sends anything, gets the word of this boot as the answer.
 type ports struct {

@@ -52,8 +52,9 @@ type answer struct {
 type lookOrder struct {
 	RuntimeDir string `json:"runtime_dir,omitempty"`
 	StateDir   string `json:"state_dir,omitempty"`
+	Movable    bool   `json:"movable,omitempty"` // others may take the place of those that are taken or full
 
-	Stalled []string `json:"stalled,omitempty"` // Heir.NoMajority, for a boot that does not go on
+	Stalled []string `json:"stalled,omitempty"` // Heir.Silent, for a boot that does not go on
 	Rota    rota     `json:"rota,omitzero"`
 }
 

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
@@ -191,16 +190,16 @@ type door struct {
 //
 // Expected errors: *apierror.Error that says that no port is free.
 func openDoor(ctx context.Context, addrs []netip.Addr, from Ports) (d *door, err error) {
-	for _, i := range rand.Perm(from.clusters()) {
+	for _, first := range append(from.firsts(), overflowFirsts()...) {
 		d = &door{guests: make(chan *session)}
-		if err = d.open(ctx, addrs, from.First+(i+1)*perCluster-1); err == nil {
+		if err = d.open(ctx, addrs, first+perCluster-1); err == nil {
 			return d, nil
 		}
 		if d.close(); !errors.Is(err, syscall.EADDRINUSE) {
 			return nil, err
 		}
 	}
-	return nil, apierror.New(apierror.Refused, "ports %v of this host are in use; `ss -tulnp` tells by whom", from).WithExit(job.ExitNoNodes)
+	return nil, apierror.New(apierror.Unavailable, "ports %v of this host are in use; `ss -tulnp` tells by whom", from).WithExit(job.ExitNoNodes)
 }
 
 // open listens on a port that is the last of a cluster's.

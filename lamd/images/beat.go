@@ -182,7 +182,7 @@ func (s *Stores) beat(ctx context.Context, j *scheduler.Job) error {
 // the job may have ranks that another cluster could continue.
 func follows(j *scheduler.Job) string {
 	switch {
-	case j.Finished():
+	case j.Finished() && j.Spec.BatchJob == "":
 		return finished
 	case j.Retired:
 		return ended

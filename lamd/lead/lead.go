@@ -57,7 +57,7 @@ type Config struct {
 	Doubts    func(*scheduler.State) []conduct.Event // evidence against nodes at the start of a term
 	Late      func(scheduler.NodeRef)                // called for nodes with pods that have missed a request for leases
 	Silent    func(scheduler.NodeRef)                // called for nodes with pods that no longer ask for leases
-	Answers   func(scheduler.NodeRef)                // called for nodes that ask for leases despite a verdict against them
+	Answers   func(scheduler.NodeRef)                // called for nodes that may be alive despite a verdict against them
 	Fence     []string                               // command that is given a dead node's name, and ends with 0 once the node is certainly off; may be empty
 	Stuck     func(job.NodeID, bool)                 // told whether a node can write its log; may be nil
 	May       func(job.ID) bool                      // whether other clusters leave a job to this one; may be nil
@@ -89,7 +89,7 @@ func (l *Lead) Run(ctx context.Context, number uint64) {
 			l.cfg.Log.Debug().Err(err).Msg("images not dropped; swept later")
 		}
 	}, l.cfg.Log)
-	t.contacts.also = l.cfg.May
+	t.contacts.also, t.examine = l.cfg.May, l.cfg.Answers
 	l.set(t)
 	defer l.set(nil)
 	if l.cfg.Began != nil {

@@ -26,6 +26,8 @@ type term struct {
 	log    zerolog.Logger
 	drop   func(conduct.Drop)
 
+	examine func(scheduler.NodeRef) // Config.Answers
+
 	roll     roll
 	progress progress
 	contacts *contacts
@@ -181,6 +183,8 @@ func (t *term) carryOut(ctx context.Context, jobs *sync.WaitGroup, acts []conduc
 			} else {
 				jobs.Go(func() { t.perform(ctx, act) })
 			}
+		case conduct.Examine:
+			t.examine(act.Node)
 		case conduct.Prefetch:
 			jobs.Go(func() { t.log.Debug().Err(t.actor.prefetch(ctx, act)).Msg("prefetch of an image has ended") })
 		default:

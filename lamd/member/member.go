@@ -126,7 +126,7 @@ func eventOf(e membership.Event) conduct.Event {
 		// from this.
 		return conduct.Evidence{Node: ref, Source: string(e.Source)}
 	case membership.Dead:
-		return conduct.Evidence{Node: ref, Source: string(e.Source), AgeMS: age, Certain: e.Source == membership.SourceBoot}
+		return conduct.Evidence{Node: ref, Source: string(e.Source), AgeMS: age, Certain: e.Source == membership.SourceBoot, Final: e.Refuses}
 	}
 	return nil
 }

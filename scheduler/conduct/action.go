@@ -10,7 +10,7 @@ import (
 )
 
 // Action is something for the driver to do: Propose, StartPod, KillPod, Call,
-// Copy, Prefetch, Standby, Seal, Drop, ReadCPU, PullBarriers, AskSilence, Answer or BarrierAnswer. Actions of one
+// Copy, Prefetch, Standby, Seal, Drop, ReadCPU, PullBarriers, AskSilence, Examine, Answer or BarrierAnswer. Actions of one
 // Step may be carried out in parallel, in any order.
 type Action interface{ action() }
 
@@ -123,6 +123,11 @@ type Seal struct {
 	Timeout time.Duration
 }
 
+// Examine has gossip probe a node again that it considers dead. It has no Done.
+type Examine struct {
+	Node scheduler.NodeRef
+}
+
 // Drop lets a node delete the files of an epoch of a job, or of the whole job
 // (Epoch 0). It is answered only if it has a Ref; the sweep with State.ImagesOn
 // finds what it missed.
@@ -192,6 +197,7 @@ func (Standby) action()       {}
 func (Seal) action()          {}
 func (Prefetch) action()      {}
 func (ReadCPU) action()       {}
+func (Examine) action()       {}
 func (Drop) action()          {}
 func (PullBarriers) action()  {}
 func (AskSilence) action()    {}

@@ -94,6 +94,9 @@ func (l *Leader) complete(d Done) {
 	if outlasted {
 		c.extend(l.now)
 	}
+	if d.Failure != nil && d.Failure.Code == apierror.Unavailable && l.guard.outage.excuses(c.sent) {
+		c.restart(l.now)
+	}
 	if d.Failure != nil && l.repeats(c, d.Failure.Code) {
 		c.retryAt = l.now + l.cfg.Retry
 		heap.Push(&l.alarms, alarm{c.retryAt, c.ref})
@@ -104,6 +107,17 @@ func (l *Leader) complete(d Done) {
 	}
 	delete(l.calls, c.ref)
 	c.done(d)
+}
+
+// restart gives a request all its time again.
+func (c *call) restart(now time.Duration) {
+	if c.until > 0 {
+		c.until = now + c.limit
+	}
+	if c.tries > 0 {
+		c.tries += now - c.begun
+	}
+	c.begun, c.waited = now, 0
 }
 
 // repeats reports whether a request is tried again after a failure.

@@ -104,6 +104,10 @@ func (c *conductor) catchUp(u Unsaved) {
 
 // maybeCheckpoint begins a checkpoint when one is due or wanted.
 func (c *conductor) maybeCheckpoint() {
+	if r := c.ckpt; r != nil && r.frozen && c.l.guard.outage.active { // or the outage would count as its stall
+		r.froze = c.l.now
+		c.failCheckpoint(r, "a node does not answer", true)
+	}
 	if !c.mayBegin() || c.schedule.at == 0 || c.schedule.at > c.l.now {
 		return
 	}
@@ -125,7 +129,8 @@ func (c *conductor) maybeCheckpoint() {
 
 // mayBegin reports whether a checkpoint can begin as soon as one is due.
 func (c *conductor) mayBegin() bool {
-	return c.mode == running && c.ckpt == nil && c.move == nil && c.telling == 0 && !c.suspend.sending && !c.busy && len(c.bad)+len(c.gone) == 0 && len(c.exits) < c.j.Spec.Ranks
+	return c.mode == running && c.ckpt == nil && c.move == nil && c.telling == 0 && !c.suspend.sending && !c.busy &&
+		len(c.bad)+len(c.gone) == 0 && len(c.exits) < c.j.Spec.Ranks && !c.l.guard.outage.active
 }
 
 // beginEpoch begins a checkpoint for verbs, or the live epoch of a move.

@@ -36,6 +36,8 @@ type Config struct {
 	// checkpoints is known, and an automatic interval stays at its shortest.
 	Measure bool
 
+	Await Await
+
 	Lease       time.Duration // of a pod, counted from the request for renewal; default 1 s
 	LeaseMargin time.Duration // added before the leader believes a lease expired; default 250 ms
 

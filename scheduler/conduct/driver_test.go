@@ -24,7 +24,7 @@ func (w *world) elect() {
 				}
 			}
 			w.tail = nil
-			l := &wleader{w: w, node: n, term: w.term, core: NewLeader(Config{Pair: pairAll, Standby: w.standbys, Measure: w.measures}, w.term, w.now), read: map[*wpod]int{}}
+			l := &wleader{w: w, node: n, term: w.term, core: NewLeader(Config{Pair: pairAll, Standby: w.standbys, Measure: w.measures, Await: w.await}, w.term, w.now), read: map[*wpod]int{}}
 			w.leaders = append(w.leaders, l)
 			w.logf("%s leads in term %d", n.id, w.term)
 			l.step(Committed{State: w.st})

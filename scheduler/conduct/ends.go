@@ -190,7 +190,7 @@ func (c *conductor) judge() {
 			}
 		}
 	}
-	if c.blame.awaitPods() {
+	if c.l.guard.outage.active || c.blame.awaitPods() {
 		c.hold = c.l.now + c.l.cfg.CrashHold
 		return
 	}

@@ -66,6 +66,7 @@ type Evidence struct {
 	Source  string
 	AgeMS   float64
 	Certain bool
+	Final   bool // that boot will not answer again, but its ranks may still have a lease
 }
 
 // Former says that no lease of a former leader was requested within the last Age, and that former leaders

@@ -1,6 +1,7 @@
 package conduct
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -38,6 +39,7 @@ type guard struct {
 	settle  time.Duration                       // when the verdicts so far are put into the log; 0 = none
 	latest  time.Duration                       // ... at the latest
 	asking  bool
+	outage  outage
 	wake    []time.Duration // when the fences that recoveries wait for are reached
 }
 
@@ -48,11 +50,12 @@ type doubt struct {
 	ageMS   float64 // age of the last sign of life at the time since
 	verdict bool    // evidence, not only suspicion
 	silent  bool    // ... and the only evidence is that it requests no lease
+	final   bool    // ... and it will not answer again
 }
 
 func newGuard(l *Leader) *guard {
 	return &guard{
-		l: l, former: l.start, scope: &scope{}, doubts: map[scheduler.NodeRef]*doubt{},
+		l: l, outage: outage{l: l}, former: l.start, scope: &scope{}, doubts: map[scheduler.NodeRef]*doubt{},
 		grants: map[scheduler.NodeRef]time.Duration{}, certain: map[scheduler.NodeRef]bool{},
 		heard: map[scheduler.NodeRef]time.Duration{},
 	}
@@ -97,7 +100,7 @@ func (g *guard) evidence(ev Evidence) {
 		d = &doubt{source: ev.Source, since: g.l.now, ageMS: ev.AgeMS}
 		g.doubts[ev.Node] = d
 	}
-	d.verdict, d.silent = true, false
+	d.verdict, d.silent, d.final = true, false, d.final || ev.Final || ev.Certain
 	if g.settle == 0 {
 		g.settle = g.l.now + g.l.cfg.Settle
 		g.latest = g.l.now + 5*g.l.cfg.Settle
@@ -156,24 +159,15 @@ func (g *guard) tick() {
 	}
 	g.settle = 0
 	c := &scheduler.DeclareDead{}
-	var first *doubt
-	for _, ref := range sortedRefs(g.doubts) {
-		d := g.doubts[ref]
-		if !d.verdict {
-			continue
-		}
-		c.Nodes = append(c.Nodes, ref)
-		if first == nil || d.since < first.since {
-			first = d
-		}
-	}
-	if first == nil {
+	accused := slices.DeleteFunc(sortedRefs(g.doubts), func(ref scheduler.NodeRef) bool { return !g.doubts[ref].verdict })
+	if c.Nodes = g.outage.withhold(accused, g.doubts); len(accused) == 0 {
 		return
 	}
 	if c.Nodes = g.believed(c.Nodes); len(c.Nodes) == 0 {
 		g.settle = g.l.now + g.l.cfg.Retry
 		return
 	}
+	first := g.doubts[slices.MinFunc(c.Nodes, func(a, b scheduler.NodeRef) int { return cmp.Compare(g.doubts[a].since, g.doubts[b].since) })]
 	c.Source = first.source
 	c.DetectMS = first.ageMS + ms(g.l.now-first.since)
 	g.asking = true
@@ -197,7 +191,7 @@ func (g *guard) believed(nodes []scheduler.NodeRef) []scheduler.NodeRef {
 	var vanished int
 	var newest time.Duration
 	for _, ref := range nodes {
-		if !g.certain[ref] {
+		if !g.doubts[ref].final {
 			vanished, newest = vanished+1, max(newest, over(ref))
 		}
 	}
@@ -207,7 +201,7 @@ func (g *guard) believed(nodes []scheduler.NodeRef) []scheduler.NodeRef {
 	if g.l.now >= g.away {
 		return nodes
 	}
-	return slices.DeleteFunc(nodes, func(ref scheduler.NodeRef) bool { return !g.certain[ref] && g.l.now < over(ref) })
+	return slices.DeleteFunc(nodes, func(ref scheduler.NodeRef) bool { return !g.doubts[ref].final && g.l.now < over(ref) })
 }
 
 // tickSilence treats a node with pods as dead when it has requested no lease for Config.Silence, in case
@@ -254,7 +248,7 @@ func (g *guard) next(d *deadline) {
 	}
 }
 
-// renew grants a lease, unless the node is dead or about to be declared so.
+// renew grants a lease, unless the node is dead or about to be declared so, or another is waited for.
 func (g *guard) renew(ref scheduler.NodeRef) bool {
 	if !g.l.st.IsAlive(ref) {
 		return false
@@ -266,6 +260,9 @@ func (g *guard) renew(ref scheduler.NodeRef) bool {
 	if d := g.doubts[ref]; d != nil && d.silent && !g.asking {
 		g.cleared(ref)
 	} else if d != nil && d.verdict {
+		return false
+	}
+	if g.outage.active {
 		return false
 	}
 	g.grants[ref] = g.l.now

@@ -206,9 +206,12 @@ func (l *Leader) RecordLease(now time.Duration, node scheduler.NodeRef) {
 	l.guard.grants[node] = l.now // even if Renew would have refused it
 }
 
-// Verdicts returns the nodes that are about to be declared dead, in no order.
+// Verdicts returns the nodes that get no lease, in no order: those about to be declared dead, and all during an outage.
 func (l *Leader) Verdicts() []scheduler.NodeRef {
 	var out []scheduler.NodeRef
+	if l.guard.outage.active {
+		out = slices.Collect(maps.Keys(l.guard.heard))
+	}
 	for ref, d := range l.guard.doubts {
 		if d.verdict {
 			out = append(out, ref)

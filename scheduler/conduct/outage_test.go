@@ -8,6 +8,7 @@ import (
 
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/scheduler"
 )
 
 // TestOutage: a network that is away for longer than any lease costs no rank. All stand
@@ -71,4 +72,61 @@ func outages(seed uint64, trace *strings.Builder) error {
 		}
 	}
 	return nil
+}
+
+// awaiting returns a running batch job on five nodes.
+func awaiting(seed uint64, spares int) *world {
+	w := newWorld(seed, 5, spares)
+	w.await, w.work = Await{Limit: 10 * time.Minute, Needed: "n1"}, 40*time.Second
+	spec := simSpec(10, 2*time.Second)
+	spec.NoSpare = job.NoSpareAbort
+	w.start(spec)
+	return w
+}
+
+// A node that no spare can replace costs no rollback if it returns, whatever the job does at that moment.
+func TestAwaitedNodeReturns(t *testing.T) {
+	for seed := range uint64(150) {
+		spares := int(seed % 2)
+		w := awaiting(seed, spares)
+		for range 3 {
+			node := job.NodeID(fmt.Sprintf("n%d", 1+w.rnd.IntN(5)*(1-spares)))
+			w.run(w.now+w.delay(0, 5000), w.ended)
+			w.crash(node, true)
+			w.run(w.now+w.delay(1000, 150_000), w.ended)
+			w.revive(node)
+		}
+		w.run(w.now+soon, w.ended)
+		if j := w.st.Jobs[1]; w.bad != nil || j.State != job.Done || j.Incarnation != 1 || len(w.st.AliveNodes()) != 5+spares {
+			t.Fatalf("seed %d: the job is %s in incarnation %d, and %d nodes live: %v", seed, j.Shown(), j.Incarnation, len(w.st.AliveNodes()), w.bad)
+		}
+	}
+}
+
+func TestWaitForANodeEnds(t *testing.T) {
+	for name, c := range map[string]struct {
+		spares      int
+		final       bool
+		least, most time.Duration
+	}{
+		"with a spare": {1, false, 0, 2 * time.Second},
+		"known lost":   {0, true, 30 * time.Second, 31 * time.Second},
+		"at the limit": {0, false, 10 * time.Minute, 10*time.Minute + 2*time.Second},
+	} {
+		w := awaiting(1, c.spares)
+		w.run(10*time.Second, w.ended)
+		node := w.nodes["n2"]
+		if w.leader().node == node {
+			node = w.nodes["n3"]
+		}
+		ref, begin := scheduler.NodeRef{Node: node.id, Boot: node.boot}, w.now
+		w.crash(node.id, true)
+		if c.final {
+			w.after(30*time.Second, func() { w.toLeaders(Evidence{Node: ref, Final: true}) })
+		}
+		w.run(begin+time.Hour, func() bool { return !w.st.IsAlive(ref) })
+		if took := w.now - begin; took < c.least || took > c.most || w.bad != nil || w.st.Jobs[1].State.Final() != (c.spares == 0) {
+			t.Errorf("%s: dead after %v, and the job is %s: %v", name, took, w.st.Jobs[1].Shown(), w.bad)
+		}
+	}
 }

@@ -18,6 +18,7 @@ import (
 // side of a cut. Everything happens in one goroutine and is drawn from one
 // seeded source, so that a seed replays exactly.
 type world struct {
+	await  Await
 	rnd    *rand.Rand
 	now    time.Duration
 	events eventQueue

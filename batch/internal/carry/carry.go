@@ -66,7 +66,9 @@ func (c *carrier) carry(ctx context.Context) (unix.WaitStatus, error) {
 	}
 	if err != nil && told != nil {
 		if o, oerr := c.System.Outlook(ctx); oerr == nil && o.Fate == system.Cancelled {
-			c.cancelled = true
+			if c.cancelled = true; (keeper{c}).keepsCancelled() {
+				return unix.WaitStatus(number(told)), keeper{c}.keepCancelled(unix.WaitStatus(number(told)))
+			}
 			return unix.WaitStatus(number(told)), c.step.Forget(ctx)
 		}
 		err = errors.Join(c.exit(ctx), c.step.Close()) // Rescue looks for steps that nobody runs

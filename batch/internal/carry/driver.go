@@ -3,7 +3,6 @@ package carry
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"sync"
 	"time"
@@ -198,12 +197,8 @@ func (d *driver) perform(ctx context.Context, a machine.Action) (machine.Event, 
 		}
 	case machine.Salvage:
 		d.salvage(ctx, a.Within)
-	case machine.DiscardCheckpoints:
-		d.room.stop()
-		d.backup.ForgetCheckpoint()
-		if err := d.step.Keep(0); err != nil {
-			d.Say(fmt.Sprintf("cannot remove the checkpoints in %s: %v", d.step.Dir, err))
-		}
+	case machine.NoteCancel:
+		keeper{d.carrier}.noteCancel()
 	case machine.Stop:
 		return d.stop(ctx, a.Early)
 	case machine.Finish:

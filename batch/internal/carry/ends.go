@@ -113,7 +113,11 @@ func (d *driver) end(ctx context.Context, e machine.End) (unix.WaitStatus, error
 			d.failure = nil // it was not wanted any more
 			d.cancelled = !slices.Contains(d.rules.RerunCodes, e.Status.ExitStatus()) && !d.requeuedItself()
 		}
-		return e.Status, errors.Join(d.failure, d.program.Close(), d.streams.Drain(), d.step.Forget(ctx))
+		err := errors.Join(d.failure, d.program.Close(), d.streams.Drain())
+		if k := (keeper{d.carrier}); d.cancelled && !d.saver.orders.has(ledger.VerbKill) && k.keepsCancelled() {
+			return e.Status, errors.Join(err, k.keepCancelled(e.Status))
+		}
+		return e.Status, errors.Join(err, d.step.Forget(ctx))
 	case machine.Killed:
 		if len(r.Marks) > 0 {
 			d.Say(fmt.Sprintf("ended by %v, and stored in %s: another run of the job goes on from there%s", e.Status.Signal(), d.step.Dir, d.resumeHint()))

@@ -53,12 +53,61 @@ func (d *driver) keepFailed(ctx context.Context, status unix.WaitStatus) (bool, 
 	} else if killed {
 		what = "a process was killed"
 	}
-	d.Say(fmt.Sprintf("%s: the checkpoint after %s is kept until %s%s", what, short(r.Marks[epochs[0]].Ran), until.Format("2006-01-02 15:04"), cmp.Or(d.resumeHint(), " (the same command resumes it)")))
-	if err := d.checkRemoved(epochs[0]); err != nil {
-		d.Say(err.Error())
-		d.step.NoteNotRequeued(err.Error())
-	}
+	keeper{d.carrier}.announceKept(what, epochs[0])
 	return true, nil
+}
+
+// keeper settles what a job keeps that ends without success.
+type keeper struct{ *carrier }
+
+// announceKept tells the user of the checkpoint that a job with a Failure keeps.
+func (c keeper) announceKept(why string, e job.Epoch) {
+	r := &c.step.Record
+	c.Say(fmt.Sprintf("%s: the checkpoint after %s is kept until %s%s",
+		why, short(r.Marks[e].Ran), r.Failure.Until.Format("2006-01-02 15:04"), cmp.Or(c.resumeHint(), " (the same command resumes it)")))
+	if err := c.checkRemoved(e); err != nil {
+		c.Say(err.Error())
+		c.step.NoteNotRequeued(err.Error())
+	}
+}
+
+// keepsCancelled reports whether the job has a checkpoint that is to outlast its cancellation.
+func (c keeper) keepsCancelled() bool {
+	epochs, _ := c.step.Newest() // then there is none
+	return len(epochs) > 0 && c.Limits.Keep > 0 && !c.rules.HasSandbox() && !c.requeuedItself() && !c.step.IsUnwanted()
+}
+
+func (c keeper) cancellation(status unix.WaitStatus) *ledger.Failure {
+	j := &c.step.Ledger.Job
+	return &ledger.Failure{Status: uint32(status), Cancelled: true, Job: j.Own(), Named: j.Named, Until: time.Now().Add(c.Limits.Keep)}
+}
+
+// noteCancel carries out machine.NoteCancel.
+func (c keeper) noteCancel() {
+	c.room.stop()
+	var err error
+	if c.keepsCancelled() {
+		c.step.Record.Failure = c.cancellation(unix.WaitStatus(unix.SIGTERM))
+		err = c.step.Save()
+	} else {
+		c.backup.ForgetCheckpoint()
+		err = c.step.Keep(0)
+	}
+	if err != nil {
+		c.Say(fmt.Sprintf("the checkpoints in %s stay until lam clean removes them: %v", c.step.Dir, err))
+	}
+}
+
+// keepCancelled records the end of a job for which keepsCancelled holds.
+func (c keeper) keepCancelled(status unix.WaitStatus) error {
+	epochs, err := c.step.Newest()
+	if err == nil {
+		err = c.step.Failed(*c.cancellation(status))
+	}
+	if err == nil {
+		c.announceKept("the job was cancelled", epochs[0])
+	}
+	return err
 }
 
 // startsOver reports whether what is stored is of a program that is now to run from its beginning. A script

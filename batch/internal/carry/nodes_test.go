@@ -94,8 +94,9 @@ func isCancelled(t *testing.T, c *slurmtest.Cluster) {
 	if said := says(t, c, id, "CANCELLED"); !strings.Contains(said, "ending job "+id) {
 		t.Errorf("not ended in order:\n%s", said) // but killed with its nodes
 	}
-	if left, err := os.ReadDir(filepath.Join(c.Dir, ".lam")); len(left) > 0 {
-		t.Errorf("a cancelled job leaves its checkpoints: %v %v", left, err)
+	stored, _ := filepath.Glob(c.Dir + "/.lam/*/*/cluster/*/COMMITTED")
+	if left, err := os.ReadDir(filepath.Join(c.Dir, ".lam")); len(left) > 0 != (len(stored) > 0) {
+		t.Errorf("a cancelled job without a checkpoint leaves %v: %v", left, err)
 	}
 }
 

@@ -188,6 +188,9 @@ func (s *saver) record(r saved) machine.Checkpointed {
 	var err error
 	r.parts = r.parts.Plus(cost.Record(func() { err = s.step.Keep(ledger.Kept) }).After(0))
 	done := s.charge(r)
+	if s.Cluster { // whose nodes remove their journals when the program ends
+		err = errors.Join(err, journal.Reserve(rec.Files))
+	}
 	if err := errors.Join(err, s.step.Save(), journal.ReleaseStart(rec.Files)); err != nil {
 		s.Say("old checkpoints stay: " + err.Error())
 	}

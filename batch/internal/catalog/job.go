@@ -225,7 +225,9 @@ func (j *Job) readStep(s *ledger.Stored) {
 	}
 	if f := r.Failure; f != nil {
 		j.ExitCode, j.KeptUntil = exitCode(unix.WaitStatus(f.Status)), f.Until
-		if f.Killed || f.Status == 0 { // a script that succeeds is kept for no other reason
+		if f.Cancelled {
+			j.note("it was cancelled")
+		} else if f.Killed || f.Status == 0 { // a script that succeeds is kept for no other reason
 			j.note("a process was killed, as for lack of memory")
 		}
 	}

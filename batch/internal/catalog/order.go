@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,6 +38,10 @@ func (s *Survey) Order(ctx context.Context, word string, jobs []*Job, v ledger.V
 	q, results := known.NewClient(s.getenv), make([]Result, len(jobs))
 	array, isArray := namedArray(word, jobs)
 	var failed error
+	unmark := func() {}
+	if v == ledger.VerbKill {
+		unmark = markUnwanted(jobs)
+	}
 	if isArray && v == ledger.VerbKill { // at once, as waiting tasks would take the places of others
 		failed = q.CancelSlurm(ctx, array)
 	}
@@ -60,6 +65,9 @@ func (s *Survey) Order(ctx context.Context, word string, jobs []*Job, v ledger.V
 			}
 		}
 	}
+	if slices.ContainsFunc(results, func(r Result) bool { return r.Err != nil && r.Job.inSlurmQueue() }) {
+		unmark()
+	}
 	ctx, cancel := wait.WithTimeout(ctx, leaveLimit)
 	defer cancel()
 	for _, r := range results {
@@ -68,6 +76,24 @@ func (s *Survey) Order(ctx context.Context, word string, jobs []*Job, v ledger.V
 		}
 	}
 	return results
+}
+
+// markUnwanted tells the running programs of jobs that the cancellation to come is that of lam kill.
+func markUnwanted(jobs []*Job) (undo func()) {
+	var marks []func()
+	for _, j := range jobs {
+		for i := range j.ledger.Steps {
+			if s := &j.ledger.Steps[i]; s.State == ledger.StateRuns && j.inSlurmQueue() {
+				unmark, _ := s.MarkUnwanted() // then the checkpoint stays, and the job says so
+				marks = append(marks, unmark)
+			}
+		}
+	}
+	return func() {
+		for _, unmark := range marks {
+			unmark()
+		}
+	}
 }
 
 // namedArray returns the array of Slurm that a word names, if jobs are its tasks.

@@ -13,15 +13,12 @@ import (
 
 // newHeir is the command that a node of lam srun runs when lam srun is gone before its program has ended.
 func newHeir(in *cmdline.Invocation) *cobra.Command {
-	var requeue, noMajority bool
+	var requeue, silent bool
 	cmd := &cobra.Command{
 		Use: "heir NODE OUTPUT MESSAGES STORED [" + hosts.Leaving + "]", Hidden: true, Args: cobra.RangeArgs(4, 5),
 		Short: "Follow the program of a lam srun that is gone to its end",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			h := slurm.Heir{Allocation: NewAllocation(in), Script: job.NodeID(args[0]), Output: args[1], Dir: args[3]}
-			if noMajority {
-				return h.NoMajority(cmd.Context())
-			}
 			said, err := h.Create(args[2], os.O_APPEND)
 			if err != nil {
 				return err
@@ -31,7 +28,9 @@ func newHeir(in *cmdline.Invocation) *cobra.Command {
 			if h.Client, err = in.Client(); err != nil {
 				return err
 			}
-			h.Client.Old = false
+			if h.Client.Old = false; silent {
+				return h.CheckSilent(cmd.Context(), len(args) == 5)
+			}
 			if requeue {
 				return h.Requeue(cmd.Context(), len(args) == 5)
 			}
@@ -39,6 +38,6 @@ func newHeir(in *cmdline.Invocation) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&requeue, "requeue", false, "the program is the batch script: store it and requeue the job")
-	cmd.Flags().BoolVar(&noMajority, "no-majority", false, "the cluster does not answer: requeue the job if Slurm has lost NODE")
+	cmd.Flags().BoolVar(&silent, "silent", false, "NODE or the cluster does not answer: find out whether Slurm has lost NODE")
 	return cmd
 }

@@ -15,7 +15,7 @@ import (
 func addLimits(f *pflag.FlagSet, l *carry.Limits) {
 	f.Var(timeLimit{usertext.DurationFlag(&l.Time, 0)}, "lam-max-time", "store and end the job after this `TIME` in all runs together, such as 36h, 30d or 30-00:00:00 (default: no limit)")
 	f.Var((*runCount)(&l.Runs), "lam-max-runs", "store and end the job after `N` runs (default: no limit)")
-	f.Var(timeLimit{usertext.DurationFlag(&l.Keep, 7*usertext.Day)}, "lam-keep", "`TIME` for which a failed job keeps its last checkpoint; 0 removes it at once")
+	f.Var(timeLimit{usertext.DurationFlag(&l.Keep, 7*usertext.Day)}, "lam-keep", "`TIME` for which a failed or cancelled job keeps its last checkpoint; 0 removes it at once")
 }
 
 // timeLimit is a duration that is not negative.

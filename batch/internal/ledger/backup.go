@@ -190,7 +190,7 @@ func (b *Backup) Restore(ctx context.Context) (history bool, err error) {
 			return err
 		}
 		if history = !s.holdsLock(); history {
-			lock, err := statefile.Lock(filepath.Join(s.Dir, "lock"))
+			lock, err := s.takeLease(ctx, nil)
 			if err != nil {
 				return err
 			}

@@ -22,14 +22,14 @@ func ReadJSON(path string, v any) error {
 // lockSlice is the pause between two tries to take a lock.
 const lockSlice = 50 * time.Millisecond
 
-// lockFile takes the lock of path, on storage that other nodes may share, until the
-// file is closed. waiting is called once if that takes longer than a moment.
+// awaitLock takes the lock of path with take, on storage that other nodes may
+// share. waiting is called once if that takes longer than a moment.
 //
 // Expected errors: ctx's; those of statefile.Lock but for statefile.ErrLocked.
-func lockFile(ctx context.Context, path string, waiting func()) (*os.File, error) {
+func awaitLock[Lock any](ctx context.Context, path string, waiting func(), take func(string) (*Lock, error)) (*Lock, error) {
 	begin := time.Now()
 	for told := false; ; {
-		f, err := statefile.Lock(path)
+		f, err := take(path)
 		if errors.Is(err, statefile.ErrNoLocks) {
 			return nil, fmt.Errorf("%w; keep checkpoints on another file system with --lam-dir", err)
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/internal/host/lease"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
@@ -33,7 +34,7 @@ const ImageJob job.ID = 1
 //	DIR/JOB/outputs/        copies of outputs that the next run may find cut
 //	DIR/JOB/.replay/        the history of the job's files (package replay); in STEP outside of a batch system
 //	DIR/JOB/STEP/step.json  the program of one call: its runs, and its end
-//	DIR/JOB/STEP/lock       held while it runs, wherever that is
+//	DIR/JOB/STEP/lock       leased while it runs, wherever that is
 //	DIR/JOB/STEP/order.*    an Order of its owner, or the reply
 //	DIR/JOB/STEP/heir       held while somebody attends it in the place of its script
 //	DIR/JOB/STEP/rest.N     what it printed after its newest mark, if it ended without its script
@@ -144,7 +145,7 @@ func (l *Ledger) Locked(ctx context.Context, do func() error) (err error) {
 		if err := l.make(); err != nil {
 			return err
 		}
-		f, err := lockFile(ctx, filepath.Join(l.Dir, "lock"), nil)
+		f, err := awaitLock(ctx, filepath.Join(l.Dir, "lock"), nil, statefile.Lock)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -225,7 +226,7 @@ func (l *Ledger) Claim(ctx context.Context, name string, p job.Program, into str
 			return nil, err
 		}
 		var err error
-		s.lock, err = lockFile(ctx, filepath.Join(s.Dir, "lock"), func() {
+		s.lock, err = s.takeLease(ctx, func() {
 			var r Record
 			where := "elsewhere"
 			if ReadJSON(s.RecordFile(), &r) == nil && len(r.Runs) > 0 {
@@ -254,7 +255,7 @@ func (l *Ledger) running(c *Calls, which func(Call) bool) (names []string, err e
 		if last.Run != l.Job.Run || !which(last) {
 			continue
 		}
-		locked, lerr := statefile.IsLocked(filepath.Join(l.Dir, name, "lock"))
+		locked, lerr := lease.IsHeld(filepath.Join(l.Dir, name, "lock"))
 		if err = errors.Join(err, lerr); locked {
 			names = append(names, name)
 		}

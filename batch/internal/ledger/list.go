@@ -12,7 +12,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/host/lease"
 	"github.com/lampause/lampause/job"
 )
 
@@ -101,7 +101,7 @@ func (s *Step) stored() (Stored, error) {
 	if n := len(r.Runs); n > 0 {
 		out.Node = r.Runs[n-1].Node
 	}
-	running, err := statefile.IsLocked(filepath.Join(s.Dir, "lock"))
+	running, err := lease.IsHeld(filepath.Join(s.Dir, "lock"))
 	if err != nil {
 		return out, err
 	}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/journal"
 )
@@ -39,7 +40,7 @@ var ErrTakenOver = errors.New("the job has just been resumed")
 func (c *Contents) Reserve(ctx context.Context) (*os.File, error) {
 	ctx, cancel := wait.WithTimeout(ctx, system.AskLimit)
 	defer cancel()
-	f, err := lockFile(ctx, filepath.Join(c.Dir, ".reserved"), nil)
+	f, err := awaitLock(ctx, filepath.Join(c.Dir, ".reserved"), nil, statefile.Lock)
 	if err != nil {
 		return nil, err
 	}

@@ -89,11 +89,12 @@ type Run struct {
 
 // Failure is the end of a job whose last checkpoint is kept. Record.Status stays nil.
 type Failure struct {
-	Status uint32    `json:"status"`           // wait status
-	Killed bool      `json:"killed,omitempty"` // by SIGKILL or for lack of memory, also one of its processes
-	Job    string    `json:"job,omitempty"`    // as system.Job.Own
-	Named  bool      `json:"named,omitempty"`  // as in system.Job
-	Until  time.Time `json:"until"`            // Sweep removes the step afterwards
+	Status    uint32    `json:"status"`              // wait status
+	Killed    bool      `json:"killed,omitempty"`    // by SIGKILL or for lack of memory, also one of its processes
+	Cancelled bool      `json:"cancelled,omitempty"` // while it ran
+	Job       string    `json:"job,omitempty"`       // as system.Job.Own
+	Named     bool      `json:"named,omitempty"`     // as in system.Job
+	Until     time.Time `json:"until"`               // Sweep removes the step afterwards
 }
 
 // Exact reports whether the program has not run since an epoch.
@@ -134,7 +135,7 @@ func (r *Record) RemoveJournals() error {
 	}
 	var errs []error
 	r.Left = slices.DeleteFunc(append(r.Left, r.Files), func(f journal.Config) bool {
-		err := journal.ReleaseStart(f)
+		err := journal.Release(f)
 		if err == nil {
 			err = journal.Remove(f)
 		}
@@ -191,8 +192,8 @@ func (r *Record) FirstShape() (first system.Shape) {
 	return first
 }
 
-// Repeated reports whether j is the failed command once more, which starts afresh unless it was killed. A job
-// that names the failed one resumes it. f may be nil.
+// Repeated reports whether j is the failed command once more, which starts afresh unless it was killed or
+// cancelled. A job that names the failed one resumes it. f may be nil.
 func (f *Failure) Repeated(j *system.Job) bool {
-	return f != nil && !f.Killed && (j.Own() == f.Job && !j.First || j.Chained && f.Named)
+	return f != nil && !f.Killed && !f.Cancelled && (j.Own() == f.Job && !j.First || j.Chained && f.Named)
 }

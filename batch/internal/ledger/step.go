@@ -13,10 +13,13 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/rerun/replay"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/host/lease"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/job"
 )
@@ -29,7 +32,7 @@ type Step struct {
 
 	Number int // among the calls of its job, from 0
 	Ledger *Ledger
-	lock   *os.File
+	lock   *lease.Lease
 	Beside []string   // steps that run, and write to the same file
 	Notes  []job.Note // from restoring its outputs
 
@@ -274,10 +277,29 @@ func ReadStep(dir string) (*Step, error) {
 //
 // Expected errors: statefile.ErrLocked; those of the file system.
 func (s *Step) Discard(ctx context.Context) (err error) {
-	if s.lock, err = statefile.Lock(filepath.Join(s.Dir, "lock")); err != nil {
+	if s.lock, err = s.takeLease(ctx, nil); err != nil {
 		return err
 	}
 	return errors.Join(s.Forget(ctx), s.Close())
+}
+
+// takeLease takes the lease that shows that the step runs. If another process holds it, it calls waiting and waits, or
+// fails if that is nil. It always waits for a lease that seems to have run out.
+//
+// Expected errors: statefile.ErrLocked; those of awaitLock.
+func (s *Step) takeLease(ctx context.Context, waiting func()) (*lease.Lease, error) {
+	path := filepath.Join(s.Dir, "lock")
+	if held, _ := lease.IsHeld(path); held && waiting == nil { // an error comes again
+		return nil, fmt.Errorf("%s: %w", path, statefile.ErrLocked)
+	}
+	var c lease.Claimant
+	return awaitLock(ctx, path, waiting, func(path string) (*lease.Lease, error) { return c.Take(path, endOvertaken) })
+}
+
+// endOvertaken ends this process as a crash would: its step and its files belong to another run now.
+func endOvertaken() {
+	fmt.Fprintln(os.Stderr, "lam: another run of this job has taken over, as this one was silent for too long: this one ends")
+	_ = unix.Kill(os.Getpid(), unix.SIGKILL)
 }
 
 // GetsFurther reports whether another run would get further than this one.
@@ -291,7 +313,7 @@ func (s *Step) GetsFurther() (bool, error) {
 // Failed notes the failure of the program, and keeps its images.
 func (s *Step) Failed(f Failure) error {
 	r := &s.Record
-	r.Failure, r.Returned, r.Runs[len(r.Runs)-1].Failed = &f, true, true
+	r.Failure, r.Returned, r.Runs[len(r.Runs)-1].Failed = &f, true, !f.Cancelled
 	return errors.Join(s.Save(), r.RemoveTemp())
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/host/lease"
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/wait"
 )
@@ -67,6 +68,20 @@ func (s *Stored) Post(v Verb) (Order, error) {
 	return o, os.WriteFile(o.path(string(v)), nil, 0o600)
 }
 
+// unwantedName is a file in the directory of a step whose job lam kill is cancelling.
+const unwantedName = "unwanted"
+
+// MarkUnwanted has a running program discard its checkpoints when its job is cancelled, until undo is called.
+//
+// Expected errors: those of the file system.
+func (s *Stored) MarkUnwanted() (undo func(), _ error) {
+	path := filepath.Join(s.Dir, unwantedName)
+	return func() { _ = os.Remove(path) }, os.WriteFile(path, nil, 0o600) // the step may be gone
+}
+
+// IsUnwanted reports whether Stored.MarkUnwanted is in effect.
+func (s *Step) IsUnwanted() bool { return !missing(filepath.Join(s.Dir, unwantedName)) }
+
 // Await returns the checkpoint that an order has brought. After VerbVacate and VerbKill the program has ended. An
 // order that the program has not taken is withdrawn.
 //
@@ -107,7 +122,7 @@ func (o Order) Await(ctx context.Context) (control.Checkpointed, error) {
 // file to go, but Step.Forget holds the lock of the job until the whole step is gone.
 func (o Order) hasProgram() (bool, error) {
 	lock := filepath.Join(o.dir, "lock")
-	if runs, err := statefile.IsLocked(lock); runs || err != nil || !missing(lock) {
+	if runs, err := lease.IsHeld(lock); runs || err != nil || !missing(lock) {
 		return runs, err
 	}
 	return statefile.IsLocked(filepath.Join(filepath.Dir(o.dir), "lock"))

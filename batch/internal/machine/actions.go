@@ -36,8 +36,8 @@ type (
 	}
 	// Salvage stores the newest checkpoint that lost nodes have left.
 	Salvage struct{ Within time.Duration }
-	// DiscardCheckpoints removes them while the program still runs.
-	DiscardCheckpoints struct{}
+	// NoteCancel settles what becomes of the checkpoints of a cancelled program, which may last until lam is killed.
+	NoteCancel struct{}
 	// Stop ends what is left of a program that has not finished, and replies Stopped.
 	Stop struct {
 		Early bool // its run could have gone on; too many of those fail the job
@@ -65,7 +65,7 @@ type Outcome string
 const (
 	Finished    Outcome = "finished"  // the program has ended by itself
 	Continues   Outcome = "continues" // in the next run
-	Discarded   Outcome = "discarded" // cancelled, killed, or to start again: nothing stays stored
+	Discarded   Outcome = "discarded" // cancelled, killed, or to start again: the job is not run again for it
 	Killed      Outcome = "killed"    // the program alone, while its run goes on
 	AtLimit     Outcome = "at its limit"
 	Vacated     Outcome = "vacated"   // stored by VacateOrdered
@@ -77,16 +77,16 @@ const (
 	Failed      Outcome = "failed"      // with the error of Exited
 )
 
-func (Ask) action()                {}
-func (Checkpoint) action()         {}
-func (Join) action()               {}
-func (Measure) action()            {}
-func (Forward) action()            {}
-func (Say) action()                {}
-func (Salvage) action()            {}
-func (DiscardCheckpoints) action() {}
-func (Stop) action()               {}
-func (Finish) action()             {}
-func (PrepareNextRun) action()     {}
-func (Requeue) action()            {}
-func (End) action()                {}
+func (Ask) action()            {}
+func (Checkpoint) action()     {}
+func (Join) action()           {}
+func (Measure) action()        {}
+func (Forward) action()        {}
+func (Say) action()            {}
+func (Salvage) action()        {}
+func (NoteCancel) action()     {}
+func (Stop) action()           {}
+func (Finish) action()         {}
+func (PrepareNextRun) action() {}
+func (Requeue) action()        {}
+func (End) action()            {}

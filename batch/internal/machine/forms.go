@@ -97,7 +97,7 @@ func (Script) terminate(s *State) {
 	if !s.exit.disturbed { // otherwise its traps would run twice
 		s.do(Forward{Signal: unix.SIGTERM}, Forward{Signal: unix.SIGTERM, ToSteps: true})
 	}
-	s.do(DiscardCheckpoints{}) // now: a script may last until lam is killed
+	s.do(NoteCancel{})
 }
 
 func (Script) judgeExit(s *State, a Answer) (system.Fate, bool) {
@@ -147,7 +147,7 @@ func (Call) judgeSignal(s *State, sig Signal, a Answer) {
 	}
 }
 
-func (Call) terminate(s *State) { s.do(Forward{Signal: unix.SIGTERM}) }
+func (Call) terminate(s *State) { s.do(Forward{Signal: unix.SIGTERM}, NoteCancel{}) }
 
 // judgeExit has the job requeued if no time is left for the rest of the script.
 func (Call) judgeExit(s *State, a Answer) (system.Fate, bool) {

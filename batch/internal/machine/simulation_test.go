@@ -207,8 +207,8 @@ func (w *world) perform(a Action) Event {
 			w.check(w.cancelled, "the program is terminated")
 			w.terminate()
 		}
-	case DiscardCheckpoints:
-		w.check(w.cancelled, "checkpoints are discarded")
+	case NoteCancel:
+		w.check(w.cancelled, "a cancellation is noted")
 	case Stop:
 		w.check(w.saving == nil, "stopped during a checkpoint")
 		w.alive = false

@@ -20,7 +20,6 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/paths"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/mpirun"
@@ -56,6 +55,8 @@ type Extras interface {
 	Heir(ctx context.Context, step string, stdout *os.File) hosts.Heir
 	// Servers returns job.Script.Servers.
 	Servers(ctx context.Context) map[string][]netip.AddrPort
+	// NodeTimeout returns how long a node may be silent before the batch system gives it up; 0 if that is unknown.
+	NodeTimeout(ctx context.Context) time.Duration
 	// Crowded returns a warning if a node has fewer CPUs than ranks, else "".
 	Crowded() string
 }
@@ -129,8 +130,7 @@ func (n *Engine) run(ctx context.Context, a carry.Around, env []string, from *co
 	if n.Extras != nil && n.Extras.Crowded() != "" {
 		n.Note("%s", n.Extras.Crowded())
 	}
-	d := paths.Dirs{Runtime: n.On.RuntimeDir, State: n.On.StateDir}
-	r, err := n.boot(ctx, a, d, from != nil)
+	r, err := n.boot(ctx, a, from != nil)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +138,7 @@ func (n *Engine) run(ctx context.Context, a carry.Around, env []string, from *co
 	p, release, err := n.Process("lam")
 	if err == nil {
 		release() // carry.Run handles the signals
-		p.Dirs, p.Signals, p.FilesKey, p.Begun, p.Ranks = d, r.signals, a.Files.Key, r.begun.Store, n.Ranks
+		p.Dirs, p.Signals, p.FilesKey, p.Begun, p.Ranks = r.cluster.Dirs, r.signals, a.Files.Key, r.begun.Store, n.Ranks
 		p.Environ, p.Become, p.BatchJob = env, nil, n.Allocation.ID()
 		if from != nil {
 			p.Earlier, err = n.restart(ctx, r.client, *from, a.Printed)
@@ -210,14 +210,14 @@ func choosePIDs(ctx context.Context, cluster *control.Client, a carry.Around) (j
 }
 
 // boot starts the cluster of a run.
-func (n *Engine) boot(ctx context.Context, a carry.Around, d paths.Dirs, resumes bool) (r *nodesProgram, err error) {
+func (n *Engine) boot(ctx context.Context, a carry.Around, resumes bool) (r *nodesProgram, err error) {
 	r = &nodesProgram{common: n.commonDir(a.Step, resumes), signals: make(chan os.Signal, 16), gone: make(chan struct{}), ended: make(chan struct{})}
-	r.client, r.script, r.lostMajority, r.suspends = d.Client(), n.Script, n.lostMajority, n.Extras == nil
+	r.script, r.watcher, r.suspends = n.Script, n.newWatcher(ctx), n.Extras == nil
 	on, heir := n.On, hosts.Heir{}
 	if on.SharedDir = a.Step; n.Extras != nil {
 		heir = n.Extras.Heir(ctx, a.Step, n.stdout)
 	}
-	on.Daemon = slices.Concat(on.Daemon, []string{"--keep-superseded", "--common-dir=" + r.common}, polledArgs(a.Polled, len(on.Hosts)))
+	on.Daemon = slices.Concat(on.Daemon, []string{"--keep-superseded", "--common-dir=" + r.common}, polledArgs(a.Polled, len(on.Hosts)), r.watcher.daemonArgs(n.Script))
 	if r.cluster, err = hosts.Hold(ctx, on, heir); err != nil {
 		r.removeCommon()
 		if apierror.CodeOf(err) == apierror.Unavailable {
@@ -225,10 +225,12 @@ func (n *Engine) boot(ctx context.Context, a carry.Around, d paths.Dirs, resumes
 		}
 		return nil, err
 	}
+	r.client = r.cluster.Dirs.Client()
+	r.watcher.cluster, r.watcher.ends = r.client, r.cluster.Ends
 	return r, nil
 }
 
-// lostError is the failure of a boot in which a node died or stayed silent.
+// lostError is the failure of a boot that may succeed on other nodes.
 type lostError struct{ error }
 
 func (e lostError) Unwrap() []error { return []error{e.error, carry.ErrLost} }

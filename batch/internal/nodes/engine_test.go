@@ -6,15 +6,12 @@ import (
 	"net/http"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/check/controltest"
-	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/hosts"
 	"github.com/lampause/lampause/mpirun"
 )
 
@@ -37,7 +34,7 @@ func TestEndsOnNodes(t *testing.T) {
 		mux.HandleFunc("GET /v1/jobs/1", func(w http.ResponseWriter, _ *http.Request) { controltest.JSON(w, control.JobDetail{Own: c.own}) })
 		runtime := controltest.Runtime(t)
 		stop := controltest.Serve(t, runtime, "n1", mux)
-		r := &nodesProgram{cluster: &hosts.Held{}, client: controltest.Client(runtime)}
+		r := &nodesProgram{watcher: &watcher{await: leastAwait}, client: controltest.Client(runtime)}
 		r.begun.Store(&mpirun.Watched{ID: 1})
 		r.follow(t.Context(), func(context.Context) int { return c.code })
 		if r.status != c.status || r.lost != c.lost {
@@ -95,21 +92,4 @@ func TestCheckpointAwaitsNewsOfRollback(t *testing.T) {
 		}
 		stop()
 	}
-}
-
-// TestMuteNodes: a program whose nodes have no majority stands still, but not to the end of its time.
-func TestMuteNodes(t *testing.T) {
-	faketime.Test(t, func(t *testing.T) {
-		begin := time.Now()
-		mute(t.Context(), nil, func(ctx context.Context) error {
-			if time.Since(begin) < time.Hour {
-				return nil
-			}
-			<-ctx.Done()
-			return ctx.Err()
-		}, func(context.Context, time.Duration) bool { return false })
-		if took := time.Since(begin); took < time.Hour+muteMax/2 || took > time.Hour+2*muteMax {
-			t.Errorf("given up after %v", took)
-		}
-	})
 }

@@ -28,8 +28,8 @@ type Caller struct {
 	Process func(name string) (p mpirun.Process, release func(), err error)
 }
 
-// NoSpare returns the options of mpirun for a loss without a spare. A batch system never gives a lost
-// node back to a job: to wait for one would only use up the time of the others.
+// NoSpare returns the options of mpirun for a loss without a spare. A batch system never gives back a node
+// that it has given up: to wait for one would only use up the time of the others.
 func (c Caller) NoSpare() []string {
 	if c.Env.Get("LAM_NO_SPARE") != "" {
 		return nil

@@ -35,9 +35,9 @@ type nodesProgram struct {
 
 	suspends, suspended bool // see suspend
 
-	script       bool
-	files        map[int]*outputFile                       // see Engine.connect
-	lostMajority func(context.Context, time.Duration) bool // see mute
+	script  bool
+	files   map[int]*outputFile // see Engine.connect
+	watcher *watcher
 
 	gone    chan struct{} // closed when the program is lost: what is left of it can be stored until Close
 	ended   chan struct{} // closed when nothing of it is left; then these are set
@@ -52,10 +52,7 @@ func (r *nodesProgram) follow(ctx context.Context, mpirun func(context.Context) 
 	defer cancel()
 	go func() {
 		defer cancel()
-		mute(ctx, r.cluster.Ended, func(ctx context.Context) error {
-			_, err := r.client.Nodes(ctx)
-			return err
-		}, r.lostMajority)
+		r.watcher.run(ctx)
 	}()
 	code := mpirun(ctx)
 	r.status = unix.WaitStatus(code << 8) //nolint:gosec // an exit code
@@ -123,7 +120,8 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 	if err != nil {
 		return s, err
 	}
-	begin := time.Now()
+	took, stop := timeAnswered(ctx, r.client)
+	defer stop()
 	defer w.Retain()()
 	printed, release, err := w.Hold()
 	if err != nil {
@@ -161,7 +159,7 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 		return s, err
 	}
 	s = carry.Saved{
-		Epoch: done.Epoch, Stall: time.Duration(done.StallMS * float64(time.Millisecond)), Took: time.Since(begin), Bytes: done.Bytes, New: done.Stored,
+		Epoch: done.Epoch, Stall: time.Duration(done.StallMS * float64(time.Millisecond)), Took: took(), Bytes: done.Bytes, New: done.Stored,
 	}
 	if detail, err := r.client.Job(ctx, w.ID); err == nil { // else as the last time
 		if detail.Spec.Launcher != "" && detail.Incarnation != before {
@@ -325,7 +323,7 @@ func (r *nodesProgram) WatchLosses(ctx context.Context, report func(job.JournalL
 		if w == nil {
 			continue
 		}
-		if now, err := r.client.Protection(ctx, w.ID, known); err == nil { // mute deals with a silent cluster
+		if now, err := r.client.Protection(ctx, w.ID, known); err == nil { // the watcher deals with a silent cluster
 			if now.JournalLoss != known.JournalLoss {
 				report(now.JournalLoss)
 			}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -13,9 +12,9 @@ import (
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/nodes"
-	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
@@ -74,15 +73,41 @@ func (h *Heir) store(ctx context.Context, id job.ID) {
 	}
 }
 
-// NoMajority requeues the job if Slurm has lost its batch host. It is for a cluster that has too few nodes left
-// to agree on that.
+// tellMax bounds the wait for a cluster that may have no majority.
+const tellMax = 5 * time.Second
+
+// CheckSilent tells the cluster if Slurm has lost the batch host. If the cluster has too few nodes left to agree on
+// that, or Slurm is ending the job for it (leaving), it requeues the job.
 //
-// Expected errors: the batch host is not known to be lost.
-func (h *Heir) NoMajority(ctx context.Context) error {
-	if living, _ := (allocated{Slurm: h.system()}).Hosts(ctx); len(living) == 0 || slices.ContainsFunc(living, func(one system.Host) bool { return one.Name == string(h.Script) }) {
+// Expected errors: the batch host is not known to be lost; the cluster has been told, and an heir will follow.
+func (h *Heir) CheckSilent(ctx context.Context, leaving bool) error {
+	signal.Ignore(unix.SIGTERM) // the job may be ending
+	turn, err := statefile.Lock(filepath.Join(h.Dir, "requeue"))
+	if errors.Is(err, statefile.ErrLocked) {
+		return errors.New("another node is asking")
+	} else if err == nil {
+		defer func() { _ = turn.Close() }() // nothing is in it
+	}
+	if !h.system().HasLost(ctx, string(h.Script)) {
 		return errors.New("the batch host is still in the job")
 	}
-	return h.requeue(context.WithoutCancel(ctx))
+	if !leaving && h.tellLoss(ctx) {
+		return errors.New("the batch host is lost, and another node takes over")
+	}
+	h.Note("Slurm has lost %s, the job's batch host: requeueing the job", h.Script)
+	ctx = context.WithoutCancel(ctx)
+	if err = h.requeue(ctx); err == nil && leaving { // its slurmd lives, and would refuse the next run as a duplicate
+		_ = h.system().Avoid(ctx, string(h.Script)) // the job may have asked for that node
+	}
+	return err
+}
+
+// tellLoss reports whether the cluster has a job, and has heard that the batch host is lost.
+func (h *Heir) tellLoss(ctx context.Context) bool {
+	ctx, cancel := wait.WithTimeout(ctx, tellMax)
+	defer cancel()
+	jobs, err := h.Client.Jobs(ctx)
+	return err == nil && len(jobs) > 0 && h.Client.DeclareLost(ctx, h.Script) == nil
 }
 
 // requeue has the job run again, even if nothing is stored yet. If that fails, it cancels the job, which

@@ -3,6 +3,7 @@ package slurm
 import (
 	"context"
 	"runtime"
+	"time"
 
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/hostfile"
@@ -32,6 +33,12 @@ func (s allocated) Launch(_ context.Context, hosts []system.Host) (system.Launch
 // View implements system.Allocation.
 func (s allocated) View([]system.Host) system.View {
 	return system.View{Variables: s.n.view.variables()}
+}
+
+// NodeTimeout implements nodes.Extras.
+func (s allocated) NodeTimeout(ctx context.Context) time.Duration {
+	config, _ := s.Config(ctx) // then it is unknown
+	return system.SlurmdTimeout(config)
 }
 
 // Crowded implements nodes.Extras.

@@ -28,8 +28,7 @@ import (
 // Heir implements nodes.Extras. The job's other steps outlive the node of the batch script, and nothing else would
 // end the job.
 func (s allocated) Heir(ctx context.Context, step string, stdout *os.File) hosts.Heir {
-	a, on := s.n.a, s.n.On
-	slurm := a.system()
+	a, slurm := s.n.a, s.Slurm
 	said := filepath.Join(slurm.Home(), "slurm-"+slurm.ID()+".out")
 	if all := system.ScriptOutputs(a.Env.Get); len(all) > 0 && regular(all[0].Path) {
 		said = all[0].Path
@@ -47,10 +46,8 @@ func (s allocated) Heir(ctx context.Context, step string, stdout *os.File) hosts
 	if err != nil {
 		o.Grace = cmp.Or(o.Grace, graceUsual)
 	}
-	command := []string{
-		"env", "LAM_RUNTIME_DIR=" + on.RuntimeDir, "LAM_STATE_DIR=" + on.StateDir, lam, "heir", node, out + ".lam", said, step,
-	}
-	h := hosts.Heir{Of: job.NodeID(node), Grace: o.Grace, Command: command, NoMajority: append(slices.Clone(command), "--no-majority")}
+	command := []string{lam, "heir", node, out + ".lam", said, step}
+	h := hosts.Heir{Of: job.NodeID(node), Grace: o.Grace, Command: command, Silent: append(slices.Clone(command), "--silent")}
 	if s.n.Script {
 		h.Command = append(h.Command, "--requeue")
 	}

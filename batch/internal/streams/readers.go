@@ -19,7 +19,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/host/lease"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
@@ -137,7 +137,7 @@ func (p pipelines) cutCopies(path, key string, size int64, spooled string, by as
 			continue
 		}
 		theirs := filepath.Join(dir, filepath.Base(spooled))
-		if runs, err := statefile.IsLocked(filepath.Join(dir, "lock")); err == nil && !runs && host.HasBytes(theirs) {
+		if runs, err := lease.IsHeld(filepath.Join(dir, "lock")); err == nil && !runs && host.HasBytes(theirs) {
 			spools[r.ReaderLogs[key].Bytes], by = theirs, aside.Unknown
 		}
 	}

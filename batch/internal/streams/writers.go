@@ -13,7 +13,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/aside"
 	"github.com/lampause/lampause/internal/filever"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/host/lease"
 	"github.com/lampause/lampause/job"
 )
 
@@ -32,7 +32,7 @@ func (s stepOutputs) join(c *ledger.Calls, path string, writes bool) bool {
 		if name == s.Name || w.Run != own.Run {
 			continue
 		}
-		if runs, _ := statefile.IsLocked(filepath.Join(l.Dir, name, "lock")); runs { // an error: the step is gone
+		if runs, _ := lease.IsHeld(filepath.Join(l.Dir, name, "lock")); runs { // an error: the step is gone
 			w.Shared, own.Shared = true, true
 			all[name] = w
 		}

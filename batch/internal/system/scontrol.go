@@ -64,6 +64,9 @@ func jobRecord(text, name string) map[string]string {
 	text = strings.TrimRight(text, "\n")
 	own, paths, _ := strings.Cut(text[max(0, strings.Index(text, nextLine+"JobState=")):], nextLine+"Features=")
 	record := fields(own)
+	if m := arrayThrottle.FindStringSubmatch(text); m != nil {
+		record["ArrayTaskThrottle"] = m[1]
+	}
 	for line := range strings.SplitSeq(paths, nextLine) {
 		if key, path, _ := strings.Cut(line, "="); key == "StdOut" || key == "StdErr" {
 			record[key] = path
@@ -71,6 +74,8 @@ func jobRecord(text, name string) map[string]string {
 	}
 	return record
 }
+
+var arrayThrottle = regexp.MustCompile(`^JobId=\S+ ArrayJobId=\S+ ArrayTaskId=\S+ ArrayTaskThrottle=(\d+)`)
 
 var field = regexp.MustCompile(`(?:^|\s)([A-Z][A-Za-z/:]*)=`)
 

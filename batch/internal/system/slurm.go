@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	slurmsite "github.com/lampause/lampause/batch/internal/step/site"
+	"github.com/lampause/lampause/internal/hostfile"
 	"github.com/lampause/lampause/internal/wait"
 )
 
@@ -28,6 +30,7 @@ type Slurm struct {
 
 	first      Shape // see KeepShape
 	overrode   bool
+	turnKept   bool // see keepTurn
 	lazyProlog bool // nodes run a prolog, and only at the first step of a job
 }
 
@@ -186,6 +189,22 @@ func (s *Slurm) Nodes(ctx context.Context) (string, error) {
 	return r["NodeList"], err
 }
 
+// HasLost reports whether Slurm has taken a node from this run because it is down.
+func (s *Slurm) HasLost(ctx context.Context, node string) bool {
+	r, _ := s.record(ctx) // then it has no list
+	left, _ := hostfile.ParseList("nodes of the job", r["NodeList"])
+	if r["Restarts"] != strconv.Itoa(s.restarts()) || len(left) == 0 || slices.ContainsFunc(left, func(e hostfile.Entry) bool { return e.Host == node }) {
+		return false
+	}
+	// The list of a job that is ending also lacks the nodes that are done. A loss resizes the job, and its end follows.
+	resized, err1 := time.Parse(slurmTime, r["ResizeTime"])
+	ended, err2 := time.Parse(slurmTime, r["EndTime"])
+	return r["JobState"] != "COMPLETING" || err1 == nil && err2 == nil && ended.Sub(resized) <= time.Minute
+}
+
+// slurmTime is how clientEnv has times printed.
+const slurmTime = "2006-01-02T15:04:05"
+
 // Config returns the output of "scontrol show config". It asks until it has had an answer.
 func (s *Slurm) Config(ctx context.Context) (_ string, err error) {
 	if s.config == "" {
@@ -198,8 +217,12 @@ func (s *Slurm) Config(ctx context.Context) (_ string, err error) {
 // --requeue. Its owner can still set that, but not once the job is being ended.
 func (s *Slurm) Prepare(ctx context.Context) error {
 	r, err := s.record(ctx)
-	if err != nil || r["Requeue"] != "0" {
+	if err != nil {
 		return err
+	}
+	s.turnKept = s.keepTurn(ctx, r) == nil
+	if r["Requeue"] != "0" {
+		return nil
 	}
 	_, err = s.Control(ctx, "update", "JobId="+s.ID(), "Requeue=1")
 	config, _ := s.Config(ctx) // without it, the cause is not known
@@ -254,11 +277,19 @@ func (s *Slurm) EndsWithNode(ctx context.Context) bool {
 func (s *Slurm) Warns(unix.Signal) bool { return false }
 
 // killWait reads the seconds between SIGTERM and SIGKILL. Source: slurm.conf(5).
-func killWait(config string) time.Duration {
-	if n, err := strconv.Atoi(strings.Fields(setting(config, "KillWait") + " x")[0]); err == nil {
+func killWait(config string) time.Duration { return seconds(config, "KillWait", 30*time.Second) }
+
+// SlurmdTimeout reads how long a node may be silent before it is set DOWN; 0 means for ever.
+func SlurmdTimeout(config string) time.Duration {
+	return seconds(config, "SlurmdTimeout", 5*time.Minute)
+}
+
+// seconds reads a setting such as "30 sec". usual is Slurm's own default.
+func seconds(config, name string, usual time.Duration) time.Duration {
+	if n, err := strconv.Atoi(strings.Fields(setting(config, name) + " x")[0]); err == nil {
 		return time.Duration(n) * time.Second
 	}
-	return 30 * time.Second // Slurm's own default
+	return usual
 }
 
 // slurmOutlook reads the record of a job that was run restarts times before this
@@ -295,16 +326,15 @@ func slurmLeft(r map[string]string) (time.Duration, error) {
 	if r["EndTime"] == "Unknown" {
 		return Unlimited, nil
 	}
-	const layout = "2006-01-02T15:04:05"
-	start, err1 := time.Parse(layout, r["StartTime"])
-	end, err2 := time.Parse(layout, r["EndTime"])
+	start, err1 := time.Parse(slurmTime, r["StartTime"])
+	end, err2 := time.Parse(slurmTime, r["EndTime"])
 	ran, err3 := slurmDuration(r["RunTime"])
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return 0, fmt.Errorf("times of the job: %w", err)
 	}
 	left := end.Sub(start) - ran
 	// RunTime leaves suspensions out. SuspendTime is the last suspension or resumption.
-	changed, err1 := time.Parse(layout, r["SuspendTime"])
+	changed, err1 := time.Parse(slurmTime, r["SuspendTime"])
 	before, err2 := time.ParseDuration(r["SecsPreSuspend"] + "s")
 	if err1 == nil && err2 == nil {
 		left = min(left, end.Sub(changed)-(ran-before))
@@ -350,6 +380,9 @@ func (s *Slurm) Requeue(ctx context.Context, elsewhere bool) error {
 	} else if err == nil && o.Fate == Returning {
 		return s.settle(ctx, elsewhere)
 	}
+	if err := s.ensureTurn(ctx); err != nil {
+		return err
+	}
 	_, err := s.Control(ctx, "requeue", id)
 	if err == nil || s.returns(ctx) {
 		return s.settle(ctx, elsewhere)
@@ -390,6 +423,13 @@ func (s *Slurm) settle(ctx context.Context, elsewhere bool) error {
 	if !elsewhere || node == "" {
 		return nil
 	}
+	return s.Avoid(ctx, node)
+}
+
+// Avoid keeps the later runs of a requeued job away from a node.
+//
+// Expected errors: those of scontrol.
+func (s *Slurm) Avoid(ctx context.Context, node string) error {
 	r, err := s.record(ctx)
 	if err != nil {
 		return err

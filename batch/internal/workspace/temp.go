@@ -81,6 +81,9 @@ func (w *Space) privateParent() string {
 func (w *Space) MakeTemp() error {
 	sum := sha256.Sum256([]byte(w.Step.Dir))
 	dir := filepath.Join(w.privateParent(), "lam-"+hex.EncodeToString(sum[:4]))
+	if w.Sandbox == nil {
+		dir = filesys.FindUsable(dir, host.Resolved("/var/tmp"), host.Resolved("/dev/shm"))
+	}
 	w.planScratch()
 	if err := errors.Join(host.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
 		return fmt.Errorf("a place for temporary files: %w", err)

@@ -73,7 +73,7 @@ func layers() []struct {
 		{"internal/scratchdir", []string{"job", "internal/kernel/filesys"}, "which node-local files are a job's"},
 		{"internal/mask", []string{"job", "internal/kernel/filesys"}, "hides checkpoints from a script"},
 		{"internal/state/scratch", []string{"internal/filever", "job", "image", "internal/aside", "internal/kernel", "internal/scratchdir", "internal/state/fdkind"}, "their contents in images"},
-		{"journal", []string{"internal/fileid", "internal/netcall", "internal/filever", "internal/mask", "internal/unmapped", "internal/scratchdir", "job", "internal/writelog", "internal/finddir", "internal/apierror", "internal/aside", "internal/kernel", "internal/proc", "internal/intercept", "internal/view", "internal/host/statefile", "internal/syspath"}, "a sibling"},
+		{"journal", []string{"internal/host/lease", "internal/fileid", "internal/netcall", "internal/filever", "internal/mask", "internal/unmapped", "internal/scratchdir", "job", "internal/writelog", "internal/finddir", "internal/apierror", "internal/aside", "internal/kernel", "internal/proc", "internal/intercept", "internal/view", "internal/host/statefile", "internal/syspath"}, "a sibling"},
 		{"internal/state/container", []string{"job", "image", "internal/kernel", "internal/proc"}, "namespaces inside a pod"},
 		{"internal/state/fdkind", []string{"internal/netnames", "internal/state/container", "job", "image", "internal/kernel", "internal/proc", "internal/stream", "internal/syspath"}, "one file for each kind of descriptor"},
 		{"internal/state/placement", []string{"image", "internal/cpus", "internal/kernel", "internal/proc"}, "NUMA nodes and huge pages"},
@@ -82,8 +82,8 @@ func layers() []struct {
 		{"internal/state/bulk", []string{"job", "image", "internal/kernel"}, "the memory that a standby holds"},
 		{"internal/state/identity", []string{"job", "image", "internal/aside", "internal/fileid", "internal/kernel", "internal/rankenv", "internal/state/scratch", "internal/syspath"}, "which files a restore has renumbered"},
 		{"internal/state/restore", []string{"image", "process", "internal/proc"}, "one order for rollback and restart"},
-		{"pause", []string{"internal/netnames", "internal/fileid", "internal/unmapped", "internal/state", "process", "job", "image", "internal/proc", "internal/stream", "internal/kernel", "internal/podapi", "internal/syspath"}, "a sibling"},
-		{"migrate", []string{"internal/netnames", "internal/filever", "internal/state", "internal/xsave", "process", "job", "image", "internal/proc", "internal/stream", "internal/kernel"}, "a sibling"},
+		{"pause", []string{"internal/host/oom", "internal/netnames", "internal/fileid", "internal/unmapped", "internal/state", "process", "job", "image", "internal/proc", "internal/stream", "internal/kernel", "internal/podapi", "internal/syspath"}, "a sibling"},
+		{"migrate", []string{"internal/host/oom", "internal/netnames", "internal/filever", "internal/state", "internal/xsave", "process", "job", "image", "internal/proc", "internal/stream", "internal/kernel"}, "a sibling"},
 		{"internal/cpus", []string{"job", "internal/usertext"}, "a leaf"},
 		{"internal/host/limits", []string{"job"}, "a leaf"},
 		{"internal/treeload", []string{"internal/podapi", "job", "lamd/nodeapi", "membership/tree"}, "a wire format, for the daemon and its simulation"},
@@ -104,6 +104,8 @@ func layers() []struct {
 		{"internal/usertext/nearest", nil, "a leaf"},
 		{"internal/host/version", nil, "a leaf"},
 		{"internal/host/statefile", []string{"job"}, "a leaf"},
+		{"internal/host/lease", []string{"internal/host/statefile", "internal/kernel/procfs"}, "knows which process holds a file"},
+		{"internal/host/oom", []string{"job", "internal/kernel/procfs"}, "a leaf"},
 		{"internal/aside", []string{"job", "internal/mask", "internal/host/statefile", "internal/kernel/filesys"}, "what a rollback discards"},
 		{"internal/trust", []string{"job", "internal/host/statefile"}, "who belongs to a cluster"},
 		{"internal/rankenv", []string{"job", "internal/mpilib", "internal/kernel/arch", "internal/host/companion", "internal/host/statefile"}, "a leaf"},
@@ -113,9 +115,9 @@ func layers() []struct {
 		{"internal/config", []string{"internal/usertext/nearest", "internal/usertext"}, "a leaf"},
 		{"internal/writelog", nil, "a leaf"},
 		{"batch", []string{"internal", "job", "image", "journal", "migrate", "pause", "pmi", "process", "mpirun", "lamd/hosts", "lamd/local"}, "batch jobs; they boot a cluster and are its client"},
-		{"batch/internal/carry", []string{"internal/apierror", "internal/usertext", "internal/cost", "internal/scratchdir", "internal/filever", "internal/finddir", "internal/writelog", "job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/state/helper", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs", "batch/internal/step/options", "batch/internal/step/site"}, "what checkpoints and restarts programs is given to it"},
+		{"batch/internal/carry", []string{"internal/host/lease", "internal/hostfile", "internal/apierror", "internal/usertext", "internal/cost", "internal/scratchdir", "internal/filever", "internal/finddir", "internal/writelog", "job", "internal/control", "image", "journal", "internal/aside", "internal/engine/undo", "internal/startfiles", "internal/state/helper", "internal/host/statefile", "internal/syspath", "internal/kernel/filesys", "internal/kernel/procfs", "batch/internal/step/options", "batch/internal/step/site"}, "what checkpoints and restarts programs is given to it"},
 		{"internal/engine", []string{
-			"internal/fileid", "internal/state/identity", "internal/scratchdir", "internal/state/bulk", "internal/proc", "internal/unmapped", "internal/mask",
+			"internal/host/oom", "internal/fileid", "internal/state/identity", "internal/scratchdir", "internal/state/bulk", "internal/proc", "internal/unmapped", "internal/mask",
 			"job", "image", "journal", "migrate", "pause", "process", "internal/aside", "internal/kernel", "internal/netcall", "internal/netnames", "internal/remote", "internal/pid1", "internal/host/statefile", "internal/state/fdkind", "internal/stream",
 		}, "what a cluster and a single program do alike"},
 		{"batch/internal/nodes", []string{
@@ -124,7 +126,7 @@ func layers() []struct {
 		}, "a cluster in an allocation; knows no flags and no batch system"},
 		{"batch/internal/slurm", []string{
 			"internal/usertext", "batch/internal/carry", "batch/internal/nodes", "job", "image", "mpirun", "lamd/hosts", "internal/control",
-			"internal/hostfile", "internal/mpilib", "internal/paths", "batch/internal/step", "internal/rankenv",
+			"internal/hostfile", "internal/mpilib", "internal/paths", "batch/internal/step", "internal/rankenv", "internal/host/statefile",
 		}, "steps and clusters under Slurm; knows no flags"},
 		{"batch/internal/solo", []string{
 			"internal/fileid", "internal/cpus", "internal/engine", "internal/mask", "internal/scratchdir", "internal/state/scratch",
@@ -142,7 +144,7 @@ func layers() []struct {
 		{"lamd", slices.Concat(siblings(), []string{
 			"internal/scratchdir", "internal/state/scratch", "internal/state/bulk", "internal/state/helper", "internal/unmapped", "internal/aside", "internal/netnames",
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cost", "internal/cpus", "internal/doctor", "internal/engine",
-			"internal/fabriccheck", "internal/fileid", "internal/hostfile", "internal/kernel", "internal/host/companion", "internal/host/limits", "internal/host/logfile",
+			"internal/fabriccheck", "internal/fileid", "internal/hostfile", "internal/kernel", "internal/host/companion", "internal/host/limits", "internal/host/logfile", "internal/host/oom",
 			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",
 			"internal/netcall", "internal/rankenv", "internal/remote", "internal/startfiles", "internal/host/statefile", "internal/stream", "internal/treeload", "internal/trust", "internal/usertext",
 		}), "the daemon; knows no client"},
