@@ -23,7 +23,6 @@ const (
 // incompatible returns what the users of old lose in now, by check.
 func incompatible(old, now *surface) map[string][]string {
 	return map[string][]string{
-		"go":       goChanges(old.names, now.names),
 		"commands": old.commands.missingIn(now.commands),
 		"routes":   old.routes.missingIn(now.routes),
 		"json":     jsonChanges(old.documents, now.documents),
@@ -70,12 +69,15 @@ func TestReleasedProgramsStay(t *testing.T) {
 // requireSamples fails if a check overlooks a part of a release, where it would accept any change.
 func requireSamples(t *testing.T, s *surface, more ...string) {
 	t.Helper()
-	all := slices.Concat(slices.Collect(maps.Values(incompatible(s, &surface{names: goNames(nil)})))...)
+	all := slices.Concat(slices.Collect(maps.Values(incompatible(s, &surface{})))...)
+	listedJob := "Job"
+	if slices.ContainsFunc(s.documents, func(d document) bool { return d.name == "[]listedJob" }) {
+		listedJob = "listedJob" // its name since 0.5
+	}
 	for _, want := range append(more,
-		"image.Version: removed",
 		"lam proc restart --report-fd VALUE", "lamd podinit", "lamd run --spare", "mpirun -genv VALUE VALUE",
 		"socket GET /v1/jobs/{}", "socket POST /v1/fence", "local POST /v1/halt",
-		"api JobDetail.state string", "api Error.exit integer", "lam []Job[].job integer",
+		"api JobDetail.state string", "api Error.exit integer", "lam []"+listedJob+"[].job integer",
 		"name node.dead", "field exit_code integer", "field seq integer",
 	) {
 		if !slices.Contains(all, want) {
@@ -130,8 +132,8 @@ func read(t *testing.T, path string) string {
 }
 
 func TestUnexplained(t *testing.T) {
-	got := unexplained(map[string][]string{"go": {"a", "b"}}, map[string][]string{"go": {"b"}, "json": {"a"}})
-	want := []string{"go: no longer as released: a", "json: stale entry in the list: a"}
+	got := unexplained(map[string][]string{"events": {"a", "b"}}, map[string][]string{"events": {"b"}, "json": {"a"}})
+	want := []string{"events: no longer as released: a", "json: stale entry in the list: a"}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}

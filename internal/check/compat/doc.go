@@ -1,4 +1,4 @@
-// Package compat has the tests that compare this tree with the releases: exported Go names,
+// Package compat has the tests that compare this tree with the releases:
 // commands and flags, HTTP routes, JSON fields, and the names in include/.
 //
 // What a release offers is read from its source, so there is no snapshot to update. Nothing of the

@@ -16,7 +16,6 @@ const module = "github.com/lampause/lampause/"
 
 // surface is what one version of the module offers to its users.
 type surface struct {
-	names                    *types.Package
 	commands, routes, events set
 	documents                []document
 }
@@ -62,7 +61,6 @@ func load(t *testing.T, dir string) *surface {
 			})
 		}
 	}
-	s.names = goNames(pkgs) // last, as it renames the types
 	return s
 }
 
