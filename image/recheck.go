@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/bits"
 	"os"
 	"slices"
@@ -21,16 +22,19 @@ const (
 	recheckShare = 8 // one part in so many of the files
 )
 
+// recheckHelperBytes is what it reads of the copies of lampause's programs, for which the installed ones can stand in.
+const recheckHelperBytes = 4 << 20
+
 // window is a range of the bytes of some files in a row. It continues at the first after the last.
 type window struct{ start, bytes, total int64 }
 
 // windowOf returns what is read again of total bytes at an epoch. The start advances by the golden ratio, which spreads
 // the windows evenly also where only every n-th epoch arrives. So no holder has to remember a position.
-func windowOf(e job.Epoch, total int64) window {
+func windowOf(e job.Epoch, least, total int64) window {
 	const golden = 0x9e3779b97f4a7c15 // of 1<<64
 
-	start, _ := bits.Mul64(uint64(e)*golden, uint64(total))                   //nolint:gosec // not negative
-	return window{int64(start), max(recheckBytes, total/recheckShare), total} //nolint:gosec // below total
+	start, _ := bits.Mul64(uint64(e)*golden, uint64(total))            //nolint:gosec // not negative
+	return window{int64(start), max(least, total/recheckShare), total} //nolint:gosec // below total
 }
 
 // overlaps reports whether the window has any of n bytes from at.
@@ -40,6 +44,21 @@ func (w window) overlaps(at, n int64) bool {
 
 // recheck reads the window of an epoch from files of dir, and returns what is wrong with each that fails.
 func recheck(ctx context.Context, dir *os.File, files []*pageFile, e job.Epoch) map[*pageFile]error {
+	var own, helpers []*pageFile
+	for _, f := range files {
+		if f.part.kind == kindHelper {
+			helpers = append(helpers, f)
+		} else {
+			own = append(own, f)
+		}
+	}
+	failed := recheckWindow(ctx, dir, own, e, recheckBytes)
+	maps.Copy(failed, recheckWindow(ctx, dir, helpers, e, recheckHelperBytes))
+	return failed
+}
+
+// recheckWindow is recheck for files of which it reads at least so many bytes.
+func recheckWindow(ctx context.Context, dir *os.File, files []*pageFile, e job.Epoch, least int64) map[*pageFile]error {
 	slices.SortFunc(files, func(a, b *pageFile) int {
 		return cmp.Or(cmp.Compare(a.part.Epoch, b.part.Epoch), cmp.Compare(a.part.name(), b.part.name()))
 	})
@@ -47,7 +66,7 @@ func recheck(ctx context.Context, dir *os.File, files []*pageFile, e job.Epoch) 
 	for _, f := range files {
 		total += f.size
 	}
-	w, failed := windowOf(e, total), map[*pageFile]error{}
+	w, failed := windowOf(e, least, total), map[*pageFile]error{}
 	for _, f := range files {
 		if w.overlaps(at, f.size) {
 			if err := f.recheck(ctx, dir, func(r *Run) bool { return w.overlaps(at+r.offset, int64(r.stored)) }); err != nil {

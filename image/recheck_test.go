@@ -27,7 +27,7 @@ func rot(t *testing.T, d *JobDir, path ...string) {
 func TestWindows(t *testing.T) {
 	const total = 400 << 30
 	for size, want := range map[int64]int64{90 << 20: 90 << 20, 4 << 30: 4 << 30, 16 << 30: 4 << 30, total: total / 8} {
-		if got := min(windowOf(1, size).bytes, size); got != want {
+		if got := min(windowOf(1, recheckBytes, size).bytes, size); got != want {
 			t.Errorf("%d of %d bytes are read at each epoch, want %d", got, size, want)
 		}
 	}
@@ -38,11 +38,11 @@ func TestWindows(t *testing.T) {
 		}
 		var starts []int64
 		for n := range epochs {
-			starts = append(starts, windowOf(7+n*(stride+1), total).start)
+			starts = append(starts, windowOf(7+n*(stride+1), recheckBytes, total).start)
 		}
 		slices.Sort(starts)
 		for i, start := range append(starts[1:], starts[0]+total) {
-			if gap := start - starts[i]; gap > windowOf(1, total).bytes {
+			if gap := start - starts[i]; gap > windowOf(1, recheckBytes, total).bytes {
 				t.Fatalf("with every %d. epoch, %d bytes are left out", stride+1, gap)
 			}
 		}

@@ -87,7 +87,7 @@ func TestCheckpointsCostOneCopy(t *testing.T) {
 	})
 }
 
-// A checkpoint of idle ranks, soon after the last, does not read their images or lampause's program again.
+// A checkpoint of idle ranks reads each copy of their memory once, to find damage, but not all of lampause's programs.
 func TestSmallCheckpointReadsLittle(t *testing.T) {
 	tier.Cluster(t)
 	t.Parallel()
@@ -106,7 +106,8 @@ func TestSmallCheckpointReadsLittle(t *testing.T) {
 			before = sumOf(t, ours, "io", "rchar:")
 			c.checkpointNow(1)
 		}
-		if read := (sumOf(t, ours, "io", "rchar:") - before) >> 20; read > 40 {
+		const memory = 2 * 2 * 25 // MB, in two copies of two images
+		if read := (sumOf(t, ours, "io", "rchar:") - before) >> 20; read > memory+40 {
 			t.Errorf("the third checkpoint read %d MB", read)
 		}
 		if openGate(c, "end"); !eventually(time.Minute, r.ended) || !strings.HasSuffix(r.out.String(), "equal\nequal\n") {
