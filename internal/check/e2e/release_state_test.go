@@ -172,11 +172,14 @@ func TestReleasedOpenScratchFiles(t *testing.T) {
 				f.launch("/usr/bin/python3", "-c", string(program))
 				stored := holdScratchFiles(f.cluster)
 				printed := f.storeAndUpgrade()
+				for _, file := range stored { // since 0.5 they outlast a halt, but another node would lack them
+					formattest.Must(c.t, os.RemoveAll(file.path))
+				}
 				f.pass("a")
 				f.submit()
 				f.run.awaitText("at b")
 				for i, now := range holdScratchFiles(f.cluster) {
-					if os.SameFile(stored[i], now) {
+					if os.SameFile(stored[i].info, now.info) {
 						c.t.Errorf("scratch file %d was not made anew", i)
 					}
 				}
@@ -201,9 +204,14 @@ func (f *frontEnd) storeAndUpgrade() (printed string) {
 	return j.printed
 }
 
+type scratchFile struct {
+	path string
+	info os.FileInfo
+}
+
 // holdScratchFiles returns the files that the programs of identities.py have open. It holds them until the test ends,
 // so that no new file gets their inode numbers.
-func holdScratchFiles(c *cluster) (files []os.FileInfo) {
+func holdScratchFiles(c *cluster) (files []scratchFile) {
 	c.t.Helper()
 	for i, open := range []struct{ program, file string }{{"/usr/bin/python3", "results.db"}, {"tar", "member"}} {
 		links, err := filepath.Glob(findInProc(c, open.program, 1)[0] + "/fd/*")
@@ -215,7 +223,7 @@ func holdScratchFiles(c *cluster) (files []os.FileInfo) {
 				c.t.Cleanup(func() { held.Close() })
 				info, err := held.Stat()
 				formattest.Must(c.t, err)
-				files = append(files, info)
+				files = append(files, scratchFile{path, info})
 			}
 		}
 		if len(files) != i+1 {

@@ -154,7 +154,7 @@ func gridDelete(s *story) {
 	s.passCheckpoint()
 	s.sh("qdel " + s.id)
 	s.gridEnd()
-	s.wantClean()
+	s.wantKept()
 }
 
 func gridSuspend(s *story) { suspendAtGate(s, "", "suspended") }
