@@ -35,7 +35,7 @@ func (f *Facts) place(o lookOrder) error {
 	}
 	f.State = strings.ReplaceAll(f.State, paths.HostField, host)
 	if o.Movable {
-		f.Runtime, f.State = filesys.FindUsable(f.Runtime, "/tmp", "/var/tmp", "/dev/shm"), filesys.FindUsable(f.State, "/tmp", "/var/tmp")
+		f.Runtime, f.State = filesys.FindUsable(f.Runtime, "/tmp", "/var/tmp", "/dev/shm"), filesys.FindUsable(f.State, "/tmp", "/var/tmp", "/dev/shm")
 	}
 	return f.placeState(o.StateDir != "")
 }
