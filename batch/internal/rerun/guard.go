@@ -125,6 +125,14 @@ func (g *Guard) replayCall() replay.Call {
 		}
 		call.Run, call.Script, call.Guards = rand.Text(), g.Shell.Since(last.Began), nil // every call is a run of its own
 		call.ByHand = true
+		if !call.Script.Idle() { // it may have begun the program's log anew, which the streams take for a rotation
+			call.Exempt = slices.DeleteFunc(call.Exempt, func(pattern string) bool {
+				return slices.ContainsFunc(call.Redirected, func(path string) bool { return pattern == job.ExemptPath(path) })
+			})
+		}
+		for _, path := range g.Shell.CallersFiles() {
+			call.Exempt = append(call.Exempt, job.ExemptPath(path))
+		}
 	}
 	if store := host.Resolved(g.Dir); !job.Within(host.Resolved(g.Program.Dir), []string{store}) {
 		call.Exempt = append(call.Exempt, store)

@@ -74,6 +74,8 @@ func (h *History) mayReplace(f *file, v *version, now state) bool {
 	switch {
 	case f.Rewound, v.dir() && !now.exists():
 		return true
+	case grown && f.Output && h.call.ByHand: // other calls may append to it
+		return false
 	case !f.writtenBy(byScript, byProgram): // input, which may rightly differ from run to run, as a host file does
 		return grown && !h.shared(f)
 	case grown && (h.shared(f) || v == last && !f.writtenBy(byPrelude, byScript)): // others' lines; see checkLines

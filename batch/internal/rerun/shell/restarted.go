@@ -20,3 +20,14 @@ func (Restarted) Traps() bool { return false }
 
 // Outputs are those of the command alone, as its callers may have other work.
 func (s Restarted) Outputs() map[string]bool { return Script{Command: s.Command}.Outputs() }
+
+// CallersFiles returns what the callers have open for writing and the command has not, such as a workflow tool's log.
+func (s Script) CallersFiles() (paths []string) {
+	own := Script{Command: s.Command}.Outputs()
+	for path := range findOutputs(s.programs) {
+		if _, shared := own[path]; !shared {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}

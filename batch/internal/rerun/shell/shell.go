@@ -124,9 +124,11 @@ func (s Script) processes() []int {
 
 // Outputs returns the files that the script's processes have open for writing, with true for those that they
 // only append to.
-func (s Script) Outputs() map[string]bool {
+func (s Script) Outputs() map[string]bool { return findOutputs(append(s.processes(), os.Getpid())) }
+
+func findOutputs(pids []int) map[string]bool {
 	open := map[string]bool{}
-	for _, pid := range append(s.processes(), os.Getpid()) {
+	for _, pid := range pids {
 		fds, _ := procfs.FDs(pid)
 		for _, fd := range fds {
 			path, _ := os.Readlink(procfs.FDPath(pid, fd))
