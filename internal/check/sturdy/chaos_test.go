@@ -248,7 +248,9 @@ func (r *round) killInCheckpoint() (hit bool) {
 		for len(done) == 0 && !hit {
 			hit = killFrozen(r.program)
 		}
-		<-done
+		if err := <-done; err != nil && !hit {
+			r.t.Logf("lam checkpoint: %v", err)
+		}
 	}
 	if hit {
 		r.c.Await(r.ids[1], limit, "FAILED")

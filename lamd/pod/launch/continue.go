@@ -145,7 +145,7 @@ func continueAlone(ctx context.Context, pid int) error {
 	ctx, cancel := wait.WithTimeout(ctx, signalTimeout)
 	defer cancel()
 	tracer := proc.NewTracer(nil)
-	defer tracer.Close()
+	defer func() { _ = tracer.Close() }() // nothing is frozen any more
 	f, err := tracer.Freeze(ctx, pid)
 	if err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 func freezeAtOnce(t *testing.T) func(func(Freezer) error) error {
 	return func(do func(Freezer) error) error {
 		tracer := proc.NewTracer(nil)
-		defer tracer.Close()
+		defer func() { _ = tracer.Close() }() // nothing is frozen any more
 		return do(func(ctx context.Context, pids []int) (frozen []*proc.Frozen, hung []int) {
 			for _, pid := range pids {
 				if f, err := tracer.Freeze(ctx, pid); err == nil {
@@ -41,7 +41,7 @@ func spinningRanks(t *testing.T, overdue *atomic.Bool) *Processes {
 func TestHoldWithinAFreeze(t *testing.T) {
 	progtest.InNamespace(t, func(t *testing.T) {
 		p, tracer := spinningRanks(t, new(atomic.Bool)), proc.NewTracer(nil)
-		defer tracer.Close()
+		defer func() { _ = tracer.Close() }() // nothing is frozen any more
 		heldSince := p.Holds.Freezing()
 		var frozen []*proc.Frozen
 		for _, r := range p.Ranks() {

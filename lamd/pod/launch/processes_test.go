@@ -47,7 +47,9 @@ func twoRanks(t *testing.T, argv ...string) (*Processes, *os.File) {
 	continued := make(chan error)
 	go func() { continued <- p.Holds.Run(t.Context(), freezeAtOnce(t)) }()
 	t.Cleanup(func() {
-		<-continued
+		if err := <-continued; err != nil && !errors.Is(err, context.Canceled) {
+			t.Error(err)
+		}
 		if err := errors.Join(p.Kill(nil), r.Close(), w.Close()); err != nil {
 			t.Error(err)
 		}

@@ -44,14 +44,14 @@ func (g *Tree) CheckSettled() error {
 // ForgetDeaths is called when the processes have returned to an epoch.
 func (g *Tree) ForgetDeaths() { g.died = time.Time{} }
 
-// noteZombie notes whether a child of the frozen process p was killed during this freeze: it was seen alive, or p has
+// noteZombie notes whether a child of the frozen process q was killed during this freeze: it was seen alive, or q has
 // not taken the SIGCHLD.
-func (p *Process) noteZombie(child int, seenAlive bool) {
-	p.hasZombies = true
+func (q *Process) noteZombie(child int, seenAlive bool) {
+	q.hasZombies = true
 	st, err := procfs.ReadStat(child)
 	if err != nil || unix.WaitStatus(st.ExitCode).Signal() != unix.SIGKILL { //nolint:gosec // a status
 		return
 	}
-	own, err := procfs.ReadStatus(p.PID)
-	p.lostChild = p.lostChild || seenAlive || err == nil && (own.ShdPnd&^own.SigBlk)>>(unix.SIGCHLD-1)&1 != 0 && p.Frozen.GroupStop == 0
+	own, err := procfs.ReadStatus(q.PID)
+	q.lostChild = q.lostChild || seenAlive || err == nil && (own.ShdPnd&^own.SigBlk)>>(unix.SIGCHLD-1)&1 != 0 && q.Frozen.GroupStop == 0
 }
