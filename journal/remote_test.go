@@ -297,6 +297,7 @@ func TestOpenFilesCannotMove(t *testing.T) {
 		if same(t, want, snapshot(t, r.dir)); refused == 0 {
 			t.Error("nothing was moved")
 		}
+		r.j.wg.Wait() // for the sweep
 		r.j.env.Disk.Before = nil
 	}
 }
