@@ -17,10 +17,12 @@ import (
 const lookEvery = 100 * time.Millisecond
 
 // awaitStop is WaitStop with a deadline that follows progress: the time that is left now starts again whenever
-// this process gets work done, or the thread is busy with a long system call or waits for a processor.
+// this process gets work done, or the thread is busy with a long system call or waits for a processor. interrupted
+// says that the thread was told to stop. If it then sleeps where a signal would wake it, it waits for no work of ours,
+// and is told again.
 //
 // Expected errors: those of WaitStop. ErrTimeout comes with the state of the thread.
-func awaitStop(sys *kernel.Sys, pid, tid int, deadline time.Time) (unix.WaitStatus, error) {
+func awaitStop(sys *kernel.Sys, pid, tid int, deadline time.Time, interrupted bool) (unix.WaitStatus, error) {
 	allowed := time.Until(deadline)
 	ws, err := sys.WaitStop(tid, time.Now().Add(min(allowed, lookEvery)))
 	if !errors.Is(err, kernel.ErrTimeout) {
@@ -29,7 +31,11 @@ func awaitStop(sys *kernel.Sys, pid, tid int, deadline time.Time) (unix.WaitStat
 	defer progress.Await(func() string { return progress.Thread(pid, tid) })()
 	count, inKernel := progress.Count(), kernelWork(tid, longestCall(pid))
 	for left := allowed - lookEvery; left > 0; { // counted in slices, so a suspension of the job takes nothing
-		if st, err := procfs.ReadThreadStat(tid); err == nil && st.State == 'Z' {
+		st, err := procfs.ReadThreadStat(tid)
+		asleep := err == nil && st.State == 'S' && interrupted
+		if asleep {
+			_ = sys.Interrupt(tid) // the wait reports its end
+		} else if err == nil && st.State == 'Z' {
 			reapEnded(pid) // the kernel reports the end of a main thread last
 		}
 		if ws, err = sys.WaitStop(tid, time.Now().Add(min(left, lookEvery))); !errors.Is(err, kernel.ErrTimeout) {
@@ -39,7 +45,7 @@ func awaitStop(sys *kernel.Sys, pid, tid int, deadline time.Time) (unix.WaitStat
 			progress.Made()
 		}
 		left -= lookEvery
-		if now := progress.Count(); now != count {
+		if now := progress.Count(); now != count && !asleep {
 			count, left = now, allowed
 		}
 	}

@@ -304,7 +304,7 @@ func (f *Frozen) seize(tid int, deadline time.Time) (bool, error) {
 // firstStop waits for the stop that Interrupt asked for and notes what kind of
 // stop it is. A thread that ended instead is dropped.
 func (f *Frozen) firstStop(th *Thread, deadline time.Time) error {
-	ws, err := awaitStop(f.sys, f.PID, th.TID, deadline)
+	ws, err := awaitStop(f.sys, f.PID, th.TID, deadline, true)
 	if errors.Is(err, kernel.ErrGone) || errors.Is(err, unix.ECHILD) { // the latter: reapThreads was faster
 		f.forget(th)
 		return nil

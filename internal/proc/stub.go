@@ -307,7 +307,7 @@ func (f *Frozen) wait(th *Thread, deadline time.Time) (unix.WaitStatus, error) {
 // nextStop waits for th's next stop. Events are returned; a SIGSTOP that came in
 // between is noted, to be sent again when th is released.
 func (f *Frozen) nextStop(th *Thread, deadline time.Time) (unix.WaitStatus, error) {
-	ws, err := awaitStop(f.sys, f.PID, th.TID, deadline)
+	ws, err := awaitStop(f.sys, f.PID, th.TID, deadline, false)
 	if err != nil {
 		if errors.Is(err, kernel.ErrGone) {
 			th.running = false
