@@ -94,6 +94,7 @@ type boot struct {
 	stalled  []string      // as in lookOrder
 	starters []*starter    // of agents that connect back; none: the agents talk through their launchers
 	advanced chan struct{} // see advance
+	refused  bool          // a host has answered that it cannot take part
 
 	saying sync.Mutex // serialises o.Say
 }
@@ -225,7 +226,7 @@ func (b *boot) refusal(errs []error) error {
 			lines = append(lines, fmt.Sprintf("%s: %v", b.hosts[i].entry.Host, err))
 			exit = max(exit, apierror.ExitCode(err))
 			if apierror.CodeOf(err) != apierror.Unavailable {
-				code = apierror.Refused
+				code, b.refused = apierror.Refused, true
 			}
 		}
 	}

@@ -14,8 +14,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 
@@ -32,18 +34,26 @@ type Held struct {
 //
 // Expected errors: those of Boot.
 func Hold(ctx context.Context, o Options, heir Heir) (*Held, error) {
-	b := newBoot(o)
-	b.stalled = heir.Silent
-	_, err := b.bringUp(ctx)
-	if err == nil && len(heir.Command) > 0 {
-		err = b.each(func(h *host) error { return h.s.ask(ctx, doHeir, heir, nil) })
-	}
-	if err != nil {
+	for took := wait.Stopwatch(); ; {
+		b := newBoot(o)
+		b.stalled = heir.Silent
+		_, err := b.bringUp(ctx)
+		if err == nil && len(heir.Command) > 0 {
+			err = b.each(func(h *host) error { return h.s.ask(ctx, doHeir, heir, nil) })
+		}
+		if err == nil {
+			return b.hold(), nil
+		}
 		b.close()
-		return nil, err
+		outage := o.Told != nil && !b.refused && apierror.CodeOf(err) == apierror.Unavailable
+		if !outage || took() > repeatFor || !wait.Sleep(ctx, repeatAfter) {
+			return nil, err
+		}
 	}
-	return b.hold(), nil
 }
+
+// The boot of a batch job is repeated while hosts do not answer, as an outage must not cost the allocation.
+const repeatFor, repeatAfter = 30 * time.Second, 2 * time.Second
 
 // hold follows the agents until they end.
 func (b *boot) hold() *Held {

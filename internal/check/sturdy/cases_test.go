@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,6 +28,8 @@ func TestNodes(t *testing.T) {
 		{Name: "outage", Nodes: 3, Tell: survivesOutage(1, 0)},
 		{Name: "outage-of-two", Nodes: 2, Tell: survivesOutage(1, 0)},
 		{Name: "outage-of-the-first", Nodes: 3, Tell: survivesOutage(0, 1)},
+		{Name: "outage-at-the-start", Nodes: 2, Tell: startsInAnOutage, Leaves: "/tmp/scratch"}, // where the prolog was missed
+		{Name: "full-disks", Nodes: 2, Tell: startsOnFullDisks, Leaves: ".*"},
 		{Name: "neighbours", Nodes: 2, Tell: startsAmongNeighbours, Leaves: ".*"},
 		{Name: "killed", Nodes: 2, Tell: requeued(0, func(c *slurmtest.Cluster) { c.KillOn(c.Nodes[1]) }), Leaves: ".*"},
 		{Name: "second-loss", Nodes: 3, Tell: requeued(1, loseTwo), Leaves: ".*"},
@@ -70,6 +73,29 @@ func survivesOutage(node, spares int) func(*testing.T, *slurmtest.Cluster) {
 			t.Errorf("a rollback:\n%s", log)
 		}
 	}
+}
+
+// startsInAnOutage: Slurm gives up the start of a task after 10 s, but a plain script may start none that early.
+func startsInAnOutage(t *testing.T, c *slurmtest.Cluster) {
+	run(t, c, "mkdir", "work")
+	id := c.SubmitBy([]string{"env", "--chdir=work", "lam", "sbatch"}, waiting, "--output=../log", "--ntasks-per-node=1", "--nodes=2", "--hold")
+	var outage sync.WaitGroup
+	defer outage.Wait()
+	outage.Go(func() { c.DropPackets(c.Nodes[1], 1, 18*time.Second) })
+	c.Control("release", id)
+	c.AwaitText("log", "begun", limit)
+	finish(t, c, id, "0")
+}
+
+func startsOnFullDisks(t *testing.T, c *slurmtest.Cluster) {
+	defer c.FillTmp(c.Nodes[1])()
+	if out, err := c.On(c.Nodes[1], "mount", "-t", "tmpfs", "-o", "size=4k", "tmpfs", "/var/tmp").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	defer func() { _ = c.On(c.Nodes[1], "umount", "/var/tmp").Run() }() // else it goes with the node
+	id := submit(t, c)
+	run(t, c, "lam", "checkpoint", id)
+	finish(t, c, id, "0")
 }
 
 func startsAmongNeighbours(t *testing.T, c *slurmtest.Cluster) {
