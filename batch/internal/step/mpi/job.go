@@ -14,6 +14,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/lampause/lampause/job"
@@ -67,7 +68,8 @@ type Abort struct {
 }
 
 // lostGrace is how long tasks may outlive a failed one under pmi2. Slurm lets them wait for it until the
-// time limit, which a protected job never reaches.
+// time limit, which a protected job never reaches. A killed task gets none: the job can resume from before the kill,
+// and a checkpoint in that time would take the place of that one.
 const lostGrace = time.Minute
 
 // Job is srun's side of a step's MPI job.
@@ -169,7 +171,7 @@ func (j *Job) Receive(node int, m *Message) *Message {
 	switch {
 	case m.Abort != nil && j.kind == "pmi2": // that plugin drops the code
 		j.abort(Abort{Reason: m.Abort.Reason})
-	case m.Lost != nil && j.kind == "pmi2":
+	case m.Lost != nil && j.kind == "pmi2" && m.Lost.Code != 128+int(syscall.SIGKILL):
 		time.AfterFunc(lostGrace, func() { j.abort(*m.Lost) })
 	case m.Abort != nil || m.Lost != nil:
 		j.abort(*cmp.Or(m.Abort, m.Lost))
