@@ -26,31 +26,39 @@ label() { job='echo srun: 1; echo lam: 2; : >$G.waits; until [ -e $G ]; do sleep
 piped() { echo old >out; store | eval "$1" | cat; : >$G; run | eval "$1" | cat; echo ${PIPESTATUS[0]}; cat out; }
 results() { job='echo 1 >>result; echo 1 >out.1; '$job'; echo 2 >>result'; export job; printf '%s\n' "$1" >../script
   RUN=1 setsid bash ../script >out & await '[ -e $G.waits ]'; pkill -s $! -xo lam; wait; : >$G; eval "$2"; bash ../script >out; echo $? $(cat result out.1); }
+sweep() { job='t=$(cat INPUT); echo $t a >OUT; [ $t != 2 ] || { : >$G.waits; until [ -e $G ]; do sleep 0.05; done; }; echo $t b $RUN >>OUT'; export job
+  echo "set -e; for t in 1 2 3; do $2 echo \$t >INPUT; $CALL $1; mv OUT OUT.\$t; done" >../script
+  RUN=1 setsid bash ../script & await '[ -e $G.waits ]'; pkill -s $! -xo lam; wait; : >$G; RUN=2 bash ../script; echo $? $(cat OUT.?); }
 CALL='lam batch --files-exempt "gate*" bash -c "$job"'
 store() { RUN=1 $1 lam batch --files-exempt 'gate*' bash -c "$job" & await '[ -e $G.waits ]'; kill $!; wait; }
 `
 	for name, c := range map[string][2]string{
-		"script resets a result":     {`results "echo header >result; exec $CALL"`, "0 header 1 2 1\n"},
-		"script empties a result":    {`results ": >result; exec $CALL"`, "0 1 2 1\n"},
-		"script stamps a result":     {`results "echo run\${RUN-2} >result; exec $CALL"`, "0 run1 1 2 1\n"},
-		"script appends again":       {`results "echo header >>result; sleep 0.1; $CALL; exit"`, "0 header 1 2 1\n"},
-		"script removes results":     {`results "rm -f result out.*; timeout 50 $CALL; exit"`, "0 1 2 1\n"},
-		"script begins the log anew": {`results "rm -f log; echo header >>log; sleep 0.1; $CALL >>log; exit"; cat log`, "0 1 2 1\nheader\nfirst 1\nsecond\n"},
-		"caller's log stays":         {`results "exec >>log; echo begun; sleep 0.1; $CALL >out; exit"; cat log`, "0 1 2 1\nbegun\nbegun\n"},
-		"loop resets a result":       {`job='echo 1 >>result; '$job'; echo 2 >>result'; echo header >result; store >out; : >$G; echo header >result; sleep 0.1; run >out; echo $? $(cat result)`, "0 header 1 2\n"},
-		"owner compresses results":   {`results "echo header >result; $CALL; exit" 'gzip out.1; echo mine >>result; sleep 0.1; sed -i "s/echo header >result;//" ../script'; zcat out.1.gz`, "0 header 1 mine 2\n1\n"},
-		"detached first":             {`store setsid >out; : >$G; run >out; cat out`, "first 1\nsecond\n"},
-		"into a pipe":                {`store setsid >out; : >$G; run | cat`, "first 1\nsecond\n"},
-		"refused":                    {`store >out; echo mine >state; run >out; echo $?; cat out`, "65\nfirst 1\n"},
-		"after a kill":               {`store >out; echo 'sh -c "kill -9 \$\$" || exit' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "137\nfirst 1\nsecond\n"},
-		"after a failure":            {`store >out; echo 'exit 3' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "3\nfirst 3\nsecond\n"},
-		"at its limit":               {`RUN=1 run --lam-max-time 2s >out; echo $?; : >$G; run --lam-max-time 1m >out; cat out`, "75\nfirst 1\nsecond\n"},
-		"removed while stored":       {`store >out; rm -r .lam; : >$G; run; echo $?; run; echo $?; RUN=2 run --start-afresh; RUN=3 run`, "65\n65\nfirst 2\nsecond\nfirst 3\nsecond\n"},
-		"git clean":                  {`git init -q ..; store >out; git -C .. clean -qxfd -e state -e err; : >$G; run; echo $?; RUN=2 run --start-afresh`, "65\nfirst 2\nsecond\n"},
-		"images removed":             {`store >out; rm -r .lam/*/*/[0-9]*; : >$G; run; echo $?; RUN=2 run --start-afresh; echo $?`, "65\nfirst 2\nsecond\n0\n"},
-		"cleaned":                    {`store >out; lam clean --remove --ended no-job >&2; : >$G; RUN=2 run`, "first 2\nsecond\n"},
-		"removed while running":      {`tidied >out; : >$G; run >out; cat out`, "first 1\nsecond\n"},
-		"removed beside a pipe":      {`tidied | cat >/dev/null; : >$G; run | cat`, "first 1\nsecond\n"},
+		"script resets a result":      {`results "echo header >result; exec $CALL"`, "0 header 1 2 1\n"},
+		"script empties a result":     {`results ": >result; exec $CALL"`, "0 1 2 1\n"},
+		"script stamps a result":      {`results "echo run\${RUN-2} >result; exec $CALL"`, "0 run1 1 2 1\n"},
+		"script appends again":        {`results "echo header >>result; sleep 0.1; $CALL; exit"`, "0 header 1 2 1\n"},
+		"script removes results":      {`results "rm -f result out.*; timeout 50 $CALL; exit"`, "0 1 2 1\n"},
+		"script begins the log anew":  {`results "rm -f log; echo header >>log; sleep 0.1; $CALL >>log; exit"; cat log`, "0 1 2 1\nheader\nfirst 1\nsecond\n"},
+		"caller's log stays":          {`results "exec >>log; echo begun; sleep 0.1; $CALL >out; exit"; cat log`, "0 1 2 1\nbegun\nbegun\n"},
+		"sweep":                       {`sweep`, "0 1 a 1 b 2 2 a 2 b 2 3 a 3 b 2\n"},
+		"sweep with logs":             {`sweep '>log.$t'`, "0 1 a 1 b 2 2 a 2 b 1 3 a 3 b 2\n"},
+		"sweep that skips":            {`sweep '' '[ -e OUT.$t ] && continue;'`, "0 1 a 1 b 1 2 a 2 b 2 3 a 3 b 2\n"},
+		"sweep that skips, with logs": {`sweep '>log.$t' '[ -e OUT.$t ] && continue;'`, "0 1 a 1 b 1 2 a 2 b 1 3 a 3 b 2\n"},
+		"caller holds a result":       {`results "exec 9>result; sleep 0.1; $CALL 9>&-; exit"`, "0 1 2 1\n"},
+		"loop resets a result":        {`job='echo 1 >>result; '$job'; echo 2 >>result'; echo header >result; store >out; : >$G; echo header >result; sleep 0.1; run >out; echo $? $(cat result)`, "0 header 1 2\n"},
+		"owner compresses results":    {`results "echo header >result; $CALL; exit" 'gzip out.1; echo mine >>result; sleep 0.1; sed -i "s/echo header >result;//" ../script'; zcat out.1.gz`, "0 header 1 mine 2\n1\n"},
+		"detached first":              {`store setsid >out; : >$G; run >out; cat out`, "first 1\nsecond\n"},
+		"into a pipe":                 {`store setsid >out; : >$G; run | cat`, "first 1\nsecond\n"},
+		"refused":                     {`store >out; echo mine >state; run >out; echo $?; cat out`, "65\nfirst 1\n"},
+		"after a kill":                {`store >out; echo 'sh -c "kill -9 \$\$" || exit' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "137\nfirst 1\nsecond\n"},
+		"after a failure":             {`store >out; echo 'exit 3' >$G; run >out; echo $?; : >$G; RUN=3 run >out; cat out`, "3\nfirst 3\nsecond\n"},
+		"at its limit":                {`RUN=1 run --lam-max-time 2s >out; echo $?; : >$G; run --lam-max-time 1m >out; cat out`, "75\nfirst 1\nsecond\n"},
+		"removed while stored":        {`store >out; rm -r .lam; : >$G; run; echo $?; run; echo $?; RUN=2 run --start-afresh; RUN=3 run`, "65\n65\nfirst 2\nsecond\nfirst 3\nsecond\n"},
+		"git clean":                   {`git init -q ..; store >out; git -C .. clean -qxfd -e state -e err; : >$G; run; echo $?; RUN=2 run --start-afresh`, "65\nfirst 2\nsecond\n"},
+		"images removed":              {`store >out; rm -r .lam/*/*/[0-9]*; : >$G; run; echo $?; RUN=2 run --start-afresh; echo $?`, "65\nfirst 2\nsecond\n0\n"},
+		"cleaned":                     {`store >out; lam clean --remove --ended no-job >&2; : >$G; RUN=2 run`, "first 2\nsecond\n"},
+		"removed while running":       {`tidied >out; : >$G; run >out; cat out`, "first 1\nsecond\n"},
+		"removed beside a pipe":       {`tidied | cat >/dev/null; : >$G; run | cat`, "first 1\nsecond\n"},
 		"removed beside a log": {`export job; export -f run await tidied; script() { setsid bash -c "echo header; $1 | cat >../result; :" >>../log 2>>../err; }
 script tidied; : >$G; script run; cat ../log ../result`, "header\nheader\nfirst 1\nsecond\n"},
 		"looks around": {`lam batch find . -mindepth 2; echo $?`, "0\n"},

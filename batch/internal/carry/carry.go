@@ -98,6 +98,7 @@ type carrier struct {
 	streams streams.Streams
 	space   *workspace.Space
 	guard   *rerun.Guard // nil for a whole script
+	series  *series      // nil in a job, and for a call with a name
 	watched scriptSignals
 	resumes atomic.Bool // as machine.State.Resumes
 

@@ -42,9 +42,14 @@ func (c *starter) find(ctx context.Context) (*ledger.Step, error) {
 		return nil, err
 	}
 	call, into := c.space.FirstCall(l, c.Name, into)
-	s, err := l.Claim(ctx, c.Name, call, into, func(where string) {
-		c.Say("waiting: the program still runs " + where)
-	})
+	claim := func(ctx context.Context, name string) (*ledger.Step, error) {
+		return l.Claim(ctx, name, call, into, func(where string) { c.Say("waiting: the program still runs " + where) })
+	}
+	s, err := claim(ctx, c.Name)
+	if err == nil && j.ID == "" && c.Name == "" && c.Shell != nil && c.JobList != nil {
+		c.series = &series{jobs: c.JobList, script: c.Shell, into: into, say: c.Say}
+		return c.series.claim(ctx, s, claim)
+	}
 	if err == nil && len(s.Beside) > 0 {
 		c.Say(fmt.Sprintf("%s writes to %s as well: after another run of the job, lines may be missing there or be there twice (give each a file, or write >>)", strings.Join(s.Beside, ", "), into))
 	}

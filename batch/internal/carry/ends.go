@@ -66,6 +66,7 @@ func (d *driver) finish(ctx context.Context, a machine.Finish) error {
 	}
 	d.account(0)
 	d.status = d.verdict(a.Status)
+	d.series.noteEnd()
 	var kept bool
 	var err error
 	if !a.Replayed {

@@ -30,6 +30,10 @@ type JobList interface {
 	Sign(name string) string
 	// Signed reports whether that file exists.
 	Signed(name string) bool
+	// NoteEnd records that a call with some names has finished below the processes of a shell.Lineage.
+	NoteEnd(lineage []string, names ...string)
+	// FindEnd returns the first of those processes below which a call of a name has finished, or "".
+	FindEnd(lineage []string, name string) string
 }
 
 func vanishedError(dir string) error {

@@ -63,10 +63,20 @@ type Record struct {
 	Signature string `json:"signature,omitempty"` // a file that says, outside of the ledger, that the program is unfinished
 	Returned  bool   `json:"returned,omitempty"`  // the script went on although the program had not finished
 
+	Series Series `json:"series,omitzero"`
+
 	// These are cleared when the program resumes or starts again.
 	NotCheckpointed string   `json:"not_checkpointed,omitempty"` // why the latest checkpoint failed
 	NotRequeued     string   `json:"not_requeued,omitempty"`     // why no further run is to be expected: a refusal, a limit, an error
 	Failure         *Failure `json:"failure,omitempty"`
+}
+
+// Series says that a script outside of a batch system has run the command of a step to its end before. Scripts are
+// named as in shell.Lineage.
+type Series struct {
+	Script string `json:"script,omitempty"`
+	Alike  string `json:"alike,omitempty"` // the script that did so with the same Into, too
+	Into   string `json:"into,omitempty"`  // the file of the step's output
 }
 
 // Run is one run of a step. Releases up to c984175b recorded only Node, Began and From.

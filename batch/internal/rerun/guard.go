@@ -115,8 +115,7 @@ func (g *Guard) replayCall() replay.Call {
 		Guards: source.Guards(g.Program.Argv[0]), Appended: source.Appended(),
 		Redirected: []string{host.Target(os.Getpid(), int(g.Stdio[1].Fd())), host.Target(os.Getpid(), int(g.Stdio[2].Fd()))},
 		Dirs:       slices.Clone(covered.Dirs), Dir: host.Resolved(g.Program.Dir),
-		Exempt: slices.Concat(g.Scope.Exempt, covered.Exempt, g.ScratchScope().PerJob, []string{".lam", "slurm-[0-9]*.out*", host.Resolved(l.Dir), "lam-" + strings.Repeat("[0-9a-f]", 8)}),
-		Apply:  g.Step.Apply, CopyTime: MaxCopyTime,
+		Apply: g.Step.Apply, CopyTime: MaxCopyTime,
 	}
 	if !g.InJob() {
 		var last ledger.Run
@@ -125,15 +124,14 @@ func (g *Guard) replayCall() replay.Call {
 		}
 		call.Run, call.Script, call.Guards = rand.Text(), g.Shell.Since(last.Began), nil // every call is a run of its own
 		call.ByHand = true
+		call.Held = g.Shell.CallersFiles()
 		if !call.Script.Idle() { // it may have begun the program's log anew, which the streams take for a rotation
-			call.Exempt = slices.DeleteFunc(call.Exempt, func(pattern string) bool {
+			covered.Exempt = slices.DeleteFunc(slices.Clone(covered.Exempt), func(pattern string) bool {
 				return slices.ContainsFunc(call.Redirected, func(path string) bool { return pattern == job.ExemptPath(path) })
 			})
 		}
-		for _, path := range g.Shell.CallersFiles() {
-			call.Exempt = append(call.Exempt, job.ExemptPath(path))
-		}
 	}
+	call.Exempt = slices.Concat(g.Scope.Exempt, covered.Exempt, g.ScratchScope().PerJob, []string{".lam", "slurm-[0-9]*.out*", host.Resolved(l.Dir), "lam-" + strings.Repeat("[0-9a-f]", 8)})
 	if store := host.Resolved(g.Dir); !job.Within(host.Resolved(g.Program.Dir), []string{store}) {
 		call.Exempt = append(call.Exempt, store)
 	}

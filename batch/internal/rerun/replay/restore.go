@@ -74,7 +74,8 @@ func (h *History) mayReplace(f *file, v *version, now state) bool {
 	switch {
 	case f.Rewound, v.dir() && !now.exists():
 		return true
-	case grown && f.Output && h.call.ByHand: // other calls may append to it
+	case grown && f.Output && h.call.ByHand, // other calls may append to it
+		!f.writtenBy(byProgram) && slices.Contains(h.call.Held, path):
 		return false
 	case !f.writtenBy(byScript, byProgram): // input, which may rightly differ from run to run, as a host file does
 		return grown && !h.shared(f)

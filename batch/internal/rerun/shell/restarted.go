@@ -1,8 +1,14 @@
 package shell
 
 import (
+	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
+
+	"github.com/lampause/lampause/batch/internal/host"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
 // Restarted is the script of a command outside of a batch system, where no variable tells which processes belong
@@ -31,3 +37,35 @@ func (s Script) CallersFiles() (paths []string) {
 	}
 	return paths
 }
+
+// Lineage names the programs above the command, innermost first, in a way that outlasts their pids.
+func (s Script) Lineage() (names []string) {
+	for _, pid := range slices.Backward(s.programs) {
+		if name := nameOf(pid); name != "" {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// nameOf returns "" for a process that has ended.
+func nameOf(pid int) string {
+	st, err := procfs.ReadStat(pid)
+	if err != nil || st.State == 'Z' {
+		return ""
+	}
+	return fmt.Sprintf("%d-%d@%s", pid, st.StartTicks, host.Name())
+}
+
+// Lives reports whether a name of a Lineage is that of a running process of this host.
+func Lives(name string) bool {
+	number, _, _ := strings.Cut(name, "-")
+	pid, err := strconv.Atoi(number)
+	return err == nil && nameOf(pid) == name
+}
+
+// HasEnded reports whether it is that of a process of this host that has ended.
+func HasEnded(name string) bool { return strings.HasSuffix(name, "@"+host.Name()) && !Lives(name) }
+
+// Exists reports whether anything but the command itself was started anew.
+func (s Restarted) Exists() bool { return len(s.Callers) > 0 || s.wrote }
