@@ -1,6 +1,7 @@
 package proc
 
 import (
+	"errors"
 	"os/exec"
 	"testing"
 	"time"
@@ -28,5 +29,25 @@ func TestSpinningInTheKernelIsNoProgressForEver(t *testing.T) {
 	}
 	if credited > looks {
 		t.Errorf("%d looks count as progress, want %d at most", credited, looks)
+	}
+}
+
+// A seized thread that was never interrupted stands for one whose interrupt got lost.
+func TestSleeperIsInterruptedAgain(t *testing.T) {
+	cmd := exec.CommandContext(t.Context(), "sleep", "600")
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() }) // killed
+	tracer, pid := NewTracer(nil), cmd.Process.Pid
+	err := tracer.Do(func() error {
+		if err := tracer.sys.Seize(pid, 0); err != nil {
+			return err
+		}
+		_, err := awaitStop(tracer.sys, pid, pid, time.Now().Add(time.Minute), true)
+		return err
+	})
+	if err = errors.Join(err, tracer.Close()); err != nil {
+		t.Error(err)
 	}
 }
