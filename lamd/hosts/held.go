@@ -45,7 +45,7 @@ func Hold(ctx context.Context, o Options, heir Heir) (*Held, error) {
 			return b.hold(), nil
 		}
 		b.close()
-		outage := o.Told != nil && !b.refused && apierror.CodeOf(err) == apierror.Unavailable
+		outage := o.Told != nil && !b.refused && !errors.Is(err, errUnreached) && apierror.CodeOf(err) == apierror.Unavailable
 		if !outage || took() > repeatFor || !wait.Sleep(ctx, repeatAfter) {
 			return nil, err
 		}

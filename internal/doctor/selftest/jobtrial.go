@@ -132,7 +132,14 @@ func inTime(ctx context.Context, stage func(context.Context) error) error {
 
 func (t *jobTrial) awaitStart(ctx context.Context) error {
 	t.tell("waits in the queue")
-	err := t.await(ctx, "its script began", func() bool { return t.read("host") != "" })
+	var retried []string
+	err := t.await(ctx, "its script began", func() bool {
+		retried = retryLine.FindStringSubmatch(t.read(OutputFile) + t.read(ErrorFile))
+		return retried != nil || t.read("host") != ""
+	})
+	if retried != nil { // other nodes may do, but these are to be mended
+		return errors.New("it could not start on its nodes: " + retried[1])
+	}
 	if err == nil {
 		t.tell("runs on %s", strings.TrimSpace(t.read("host")))
 	}
@@ -219,8 +226,9 @@ func (t *jobTrial) requeue(ctx context.Context, j ProtectedJob) error {
 }
 
 var (
-	stepLine = regexp.MustCompile(`(?m)^step \d+ .*\n`)
-	tripLine = regexp.MustCompile(`(?m)^(\d+) bytes: ([\d.]+) us`)
+	stepLine  = regexp.MustCompile(`(?m)^step \d+ .*\n`)
+	retryLine = regexp.MustCompile(`(?m)^lam: tried again in another run: (.*)\n`)
+	tripLine  = regexp.MustCompile(`(?m)^(\d+) bytes: ([\d.]+) us`)
 )
 
 // collect reads what the job has left. err is why it has not ended.
