@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -181,12 +182,16 @@ func (j job) loseNode(hasSpare bool) {
 	j.await("a checkpoint", func() bool { return read(j.ledger+"/cluster/*/COMMITTED") != nil })
 	node := slices.Compact(strings.Fields(read(j.gates + "/hosts")[0]))[1]
 	j.c.power(j.T, "off", node)
-	defer func() { j.c.power(j.T, append([]string{"on", node}, j.c.daemon...)...) }()
+	powerOn := sync.OnceFunc(func() { j.c.power(j.T, append([]string{"on", node}, j.c.daemon...)...) })
+	defer powerOn()
 	time.Sleep(time.Second) // for the ranks to miss their peers
 	if hasSpare {
 		j.reach(1)
 		j.want("runs", j.sh("grep -c '\"began\"' "+j.ledger+"/step.json"), "1")
 	} else {
+		time.Sleep(3 * time.Second)
+		j.want("runs that wait for the silent node", j.sh("pgrep -f '^[^ ]*lam protect' >/dev/null && grep -c '\"began\"' "+j.ledger+"/step.json"), "1")
+		powerOn() // now it is known that the job's processes there have ended
 		j.until("grep -q '\"took' " + j.ledger + "/step.json && ! pgrep -f '^[^ ]*lam protect' >/dev/null")
 	}
 }
