@@ -34,7 +34,7 @@ type Held struct {
 //
 // Expected errors: those of Boot.
 func Hold(ctx context.Context, o Options, heir Heir) (*Held, error) {
-	for took := wait.Stopwatch(); ; {
+	for began := time.Now(); ; {
 		b := newBoot(o)
 		b.stalled = heir.Silent
 		_, err := b.bringUp(ctx)
@@ -46,7 +46,7 @@ func Hold(ctx context.Context, o Options, heir Heir) (*Held, error) {
 		}
 		b.close()
 		outage := o.Told != nil && !b.refused && !errors.Is(err, errUnreached) && apierror.CodeOf(err) == apierror.Unavailable
-		if !outage || took() > repeatFor || !wait.Sleep(ctx, repeatAfter) {
+		if !outage || time.Since(began) > repeatFor || !wait.Sleep(ctx, repeatAfter) {
 			return nil, err
 		}
 	}

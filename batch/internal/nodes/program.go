@@ -120,7 +120,7 @@ func (r *nodesProgram) Checkpoint(ctx context.Context, images *image.JobDir, las
 	if err != nil {
 		return s, err
 	}
-	took, stop := timeAnswered(ctx, r.client)
+	took, stop := timeAnswered(ctx, r.client.Nodes)
 	defer stop()
 	defer w.Retain()()
 	printed, release, err := w.Hold()

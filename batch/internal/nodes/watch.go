@@ -130,20 +130,20 @@ func (w *watcher) askBatchSystem(ctx context.Context) {
 
 // timeAnswered is a stopwatch that stands still, roughly, while nodes do not answer. An outage says nothing about how
 // long work takes.
-func timeAnswered(ctx context.Context, c *control.Client) (read func() time.Duration, stop func()) {
+func timeAnswered(ctx context.Context, list func(context.Context) ([]control.Node, error)) (read func() time.Duration, stop func()) {
 	ctx, stop = context.WithCancel(ctx)
 	var silent atomic.Int64
-	took := wait.Stopwatch()
+	began := time.Now()
 	go func() {
-		for last := took(); wait.Sleep(ctx, firstLook); last = took() {
+		for last := began; wait.Sleep(ctx, firstLook); last = time.Now() {
 			asking, cancel := wait.WithTimeout(ctx, firstLook)
-			nodes, err := c.Nodes(asking)
+			nodes, err := list(asking)
 			if cancel(); ctx.Err() == nil && (err != nil || slices.ContainsFunc(nodes, func(n control.Node) bool { return n.State == "suspect" })) {
-				silent.Add(int64(took() - last))
+				silent.Add(int64(time.Since(last)))
 			}
 		}
 	}()
-	return func() time.Duration { return took() - time.Duration(silent.Load()) }, stop
+	return func() time.Duration { return time.Since(began) - time.Duration(silent.Load()) }, stop
 }
 
 // newWatcher returns the watcher of a cluster that is yet to be booted.

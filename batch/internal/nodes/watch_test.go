@@ -3,6 +3,7 @@ package nodes
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/system"
@@ -70,4 +71,21 @@ func TestWatcher(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestOnlyAnsweredTimeCounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		read, stop := timeAnswered(t.Context(), func(context.Context) ([]control.Node, error) {
+			if time.Since(began) > 4*time.Second {
+				return []control.Node{{State: "suspect"}}, nil
+			}
+			return nil, nil
+		})
+		defer stop()
+		time.Sleep(10500 * time.Millisecond)
+		if got := read(); got != 4500*time.Millisecond {
+			t.Errorf("%v of 10.5 s count, with an outage after 4 s", got)
+		}
+	})
 }

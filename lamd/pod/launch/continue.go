@@ -36,9 +36,9 @@ func (h *Holds) Run(ctx context.Context, betweenSteps func(do func(Freezer) erro
 			return ctx.Err()
 		case <-h.wake:
 		}
-		for waited := wait.Stopwatch(); h.due() && ctx.Err() == nil; {
+		for began := time.Now(); h.due() && ctx.Err() == nil; {
 			h.turn.Lock()
-			err := betweenSteps(func(freeze Freezer) error { return h.continueAll(ctx, freeze, waited() < hungLimit) })
+			err := betweenSteps(func(freeze Freezer) error { return h.continueAll(ctx, freeze, time.Since(began) < hungLimit) })
 			h.turn.Unlock()
 			if errors.Is(err, ErrGone) {
 				break
