@@ -3,7 +3,6 @@ package nodes
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/system"
@@ -74,7 +73,7 @@ func TestWatcher(t *testing.T) {
 }
 
 func TestOnlyAnsweredTimeCounts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		began := time.Now()
 		read, stop := timeAnswered(t.Context(), func(context.Context) ([]control.Node, error) {
 			if time.Since(began) > 4*time.Second {
