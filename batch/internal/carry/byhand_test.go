@@ -26,6 +26,9 @@ label() { job='echo srun: 1; echo lam: 2; : >$G.waits; until [ -e $G ]; do sleep
 piped() { echo old >out; store | eval "$1" | cat; : >$G; run | eval "$1" | cat; echo ${PIPESTATUS[0]}; cat out; }
 results() { job='echo 1 >>result; echo 1 >out.1; '$job'; echo 2 >>result'; export job; printf '%s\n' "$1" >../script
   RUN=1 setsid bash ../script >out & await '[ -e $G.waits ]'; pkill -s $! -xo lam; wait; : >$G; eval "$2"; bash ../script >out; echo $? $(cat result out.1); }
+retry() { job='echo 1 >>result; echo 1 >out.1; '$job'; echo 2 >>result'; export job
+  echo "for RUN in 1 2; do export RUN; $2; $CALL >>log & [ \$RUN = 2 ] || { until [ -e $G.waits ]; do sleep 0.05; done; kill \$!; }; wait \$!; rc=\$?; : >$G; done; exit \$rc" >../script
+  $1 ../script; echo $? $(cat result out.1 log); }
 sweep() { job='t=$(cat INPUT); echo $t a >OUT; [ $t != 2 ] || { : >$G.waits; until [ -e $G ]; do sleep 0.05; done; }; echo $t b $RUN >>OUT'; export job
   echo "set -e; for t in 1 2 3; do $2 echo \$t >INPUT; $CALL $1; mv OUT OUT.\$t; done" >../script
   RUN=1 setsid bash ../script & await '[ -e $G.waits ]'; pkill -s $! -xo lam; wait; : >$G; RUN=2 bash ../script; echo $? $(cat OUT.?); }
@@ -45,6 +48,8 @@ store() { RUN=1 $1 lam batch --files-exempt 'gate*' bash -c "$job" & await '[ -e
 		"sweep that skips":            {`sweep '' '[ -e OUT.$t ] && continue;'`, "0 1 a 1 b 1 2 a 2 b 2 3 a 3 b 2\n"},
 		"sweep that skips, with logs": {`sweep '>log.$t' '[ -e OUT.$t ] && continue;'`, "0 1 a 1 b 1 2 a 2 b 1 3 a 3 b 2\n"},
 		"caller holds a result":       {`results "exec 9>result; sleep 0.1; $CALL 9>&-; exit"`, "0 1 2 1\n"},
+		"retry removes results":       {`retry bash 'rm -f result out.* log'`, "0 1 2 1 first 1 second\n"},
+		"retry stamps a result":       {`retry sh 'echo run$RUN >result'`, "0 run1 1 2 1 first 1 second\n"},
 		"loop resets a result":        {`job='echo 1 >>result; '$job'; echo 2 >>result'; echo header >result; store >out; : >$G; echo header >result; sleep 0.1; run >out; echo $? $(cat result)`, "0 header 1 2\n"},
 		"owner compresses results":    {`results "echo header >result; $CALL; exit" 'gzip out.1; echo mine >>result; sleep 0.1; sed -i "s/echo header >result;//" ../script'; zcat out.1.gz`, "0 header 1 mine 2\n1\n"},
 		"detached first":              {`store setsid >out; : >$G; run >out; cat out`, "first 1\nsecond\n"},

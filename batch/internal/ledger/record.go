@@ -63,7 +63,8 @@ type Record struct {
 	Signature string `json:"signature,omitempty"` // a file that says, outside of the ledger, that the program is unfinished
 	Returned  bool   `json:"returned,omitempty"`  // the script went on although the program had not finished
 
-	Series Series `json:"series,omitzero"`
+	Series Series   `json:"series,omitzero"`
+	Places []string `json:"places,omitempty"` // shell.Places of its last call outside of a batch system
 
 	// These are cleared when the program resumes or starts again.
 	NotCheckpointed string   `json:"not_checkpointed,omitempty"` // why the latest checkpoint failed

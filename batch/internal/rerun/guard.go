@@ -125,7 +125,10 @@ func (g *Guard) replayCall() replay.Call {
 		call.Run, call.Script, call.Guards = rand.Text(), g.Shell.Since(last.Began), nil // every call is a run of its own
 		call.ByHand = true
 		call.Held = g.Shell.CallersFiles()
-		if !call.Script.Idle() { // it may have begun the program's log anew, which the streams take for a rotation
+		places := g.Shell.Places()
+		call.Looped = slices.ContainsFunc(places, func(p string) bool { return slices.Contains(g.Step.Record.Places, p) })
+		g.Step.Record.Places = places
+		if call.Looped || !call.Script.Idle() { // it may have begun the program's log anew, which the streams take for a rotation
 			covered.Exempt = slices.DeleteFunc(slices.Clone(covered.Exempt), func(pattern string) bool {
 				return slices.ContainsFunc(call.Redirected, func(path string) bool { return pattern == job.ExemptPath(path) })
 			})

@@ -53,6 +53,7 @@ type Call struct {
 	// ByHand says that there is no batch system. A run may then follow a killed one at once, and files get no pins, which
 	// would keep the owner from compressing them.
 	ByHand bool
+	Looped bool     // a loop has made the last call, too, so all changes since then are the script's
 	Held   []string // files that its callers have open for writing, such as a workflow tool's log
 }
 

@@ -73,7 +73,7 @@ func (h *History) recordBetweenRuns(c change, trapped bool) {
 	if h.call.ByHand && c.step != "" && c.now.exists() { // the killed program may have written it a moment ago
 		start = h.latestStart()
 	}
-	inThisRun := at >= start || f != nil && f.preparedAgain(c.now)
+	inThisRun := at >= start || f != nil && f.preparedAgain(c.now) || h.call.Looped && (c.step == "" || c.lost)
 	killed := len(h.stepsIn(running)) > 0
 	ranOn := h.rec.Gap || h.rec.Again || trapped && (killed || at < h.rec.Seen+int64(trapTime)) // the last script, after its last call
 	stale := at < h.rec.Seen-int64(slack(h.call.Store))                                         // an earlier run has left it on this node
