@@ -19,11 +19,6 @@ type CopyOptions struct {
 	Epoch   int64 // bytes of all images that are copied at the same time
 }
 
-// CopyTo is Copy that may fill the disk.
-func (d *JobDir) CopyTo(ctx context.Context, to *JobDir, epoch job.Epoch, pod job.PodIndex, want job.Written) (copied int64, err error) {
-	return d.Copy(ctx, to, epoch, pod, want, CopyOptions{})
-}
-
 // Copy copies the image of pod at epoch, which want describes, to another directory of images,
 // such as one on shared storage. Files that images of other epochs already have there are linked, as by a Receiver with
 // Recheck. It returns how many bytes were copied. The epoch may be removed here meanwhile, unless it has more

@@ -20,12 +20,12 @@ func TestCopyToCrashes(t *testing.T) {
 	if err := three.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := from.CopyTo(context.Background(), to, 3, testID.Pod, old); err != nil {
+	if _, err := from.Copy(context.Background(), to, 3, testID.Pod, old, CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	var copied int64
 	untilSuccess(t, to, func() error {
-		n, err := from.CopyTo(context.Background(), to, 4, testID.Pod, w)
+		n, err := from.Copy(context.Background(), to, 4, testID.Pod, w, CopyOptions{})
 		copied = max(copied, n)
 		return err
 	}, func(op string, err error) {
@@ -40,7 +40,7 @@ func TestCopyToCrashes(t *testing.T) {
 	if copied == 0 || copied >= w.Size() {
 		t.Errorf("%d bytes copied of %d, though epochs share some", copied, w.Size())
 	}
-	if n, err := from.CopyTo(context.Background(), to, 4, testID.Pod, w); n != 0 || err != nil {
+	if n, err := from.Copy(context.Background(), to, 4, testID.Pod, w, CopyOptions{}); n != 0 || err != nil {
 		t.Errorf("again: %d bytes, %v", n, err)
 	}
 }
@@ -53,7 +53,7 @@ func TestCopyToOfWhatGoes(t *testing.T) {
 		to.step = nil
 		return from.Remove(testID.Epoch)
 	}
-	if _, err := from.CopyTo(context.Background(), to, testID.Epoch, testID.Pod, w); err != nil {
+	if _, err := from.Copy(context.Background(), to, testID.Epoch, testID.Pod, w, CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	if err := fullCheck(to, testID); err != nil {
@@ -66,7 +66,7 @@ func TestCopyToOfAnotherImage(t *testing.T) {
 	from, to := testDir(t), testDir(t)
 	w := Brief(writeTest(t, from, testID, Options{}, 1))
 	w.Digest = listDigest(w.Files)
-	if _, err := from.CopyTo(context.Background(), to, testID.Epoch, testID.Pod, w); !errors.Is(err, ErrCorrupt) {
+	if _, err := from.Copy(context.Background(), to, testID.Epoch, testID.Pod, w, CopyOptions{}); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("copied: %v", err)
 	}
 }

@@ -303,44 +303,6 @@ func TestEpochNumbers(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
-	h := Host{Machine: "x86_64", PageSize: 4096, UID: 5, GID: 6, CPU: []string{"avx", "sse2"}}
-	more := h
-	more.CPU = []string{"avx", "avx2", "sse2"}
-	if err := h.Fits(more); err != nil {
-		t.Error(err)
-	}
-	for _, change := range []func(*Host){
-		func(h *Host) { h.CPU = []string{"sse2"} }, func(h *Host) { h.UID = 0 }, func(h *Host) { h.GID = 0 },
-		func(h *Host) { h.Machine = "aarch64" }, func(h *Host) { h.PageSize = 65536 },
-		func(h *Host) { h.VDSO = "00" },
-	} {
-		other := h
-		change(&other)
-		if err := h.Fits(other); !errors.Is(err, ErrMismatch) {
-			t.Errorf("%+v: %v", other, err)
-		}
-	}
-	pod := func(p job.PodIndex, ranks ...job.Rank) *Manifest {
-		m := &Manifest{Identity: Identity{Job: 1, Epoch: 2, Pod: p}, Ranks: map[job.Rank]int{}}
-		for _, r := range ranks {
-			m.Ranks[r] = 1
-		}
-		return m
-	}
-	if err := CheckRanks(3, pod(0, 0, 1), pod(1, 2)); err != nil {
-		t.Error(err)
-	}
-	if err := CheckRanks(4, pod(0, 0, 1), pod(1, 3)); !errors.Is(err, ErrIncomplete) {
-		t.Errorf("missing rank: %v", err)
-	}
-	for i, pods := range [][]*Manifest{{pod(0, 0, 1), pod(1, 1)}, {pod(0, 0, 1, 2)}, {pod(0, 0), {Identity: Identity{Job: 2}, Ranks: map[job.Rank]int{1: 1}}}} {
-		if err := CheckRanks(2, pods...); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("set %d: %v", i, err)
-		}
-	}
-}
-
 func TestLocalHost(t *testing.T) {
 	h, err := LocalHost()
 	if err != nil || h.VDSO == "" || len(h.CPU) < 5 || h.Machine == "" || h.PageSize != pageSize {
@@ -382,13 +344,13 @@ func TestMappedFiles(t *testing.T) {
 	if m.Processes[0].Exe, err = IdentifyFile(plain); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.CheckFiles(""); err != nil {
+	if err := m.CheckFiles("", func(string) bool { return false }); err != nil {
 		t.Error(err)
 	}
 	if err := os.WriteFile(plain, []byte("atad"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.CheckFiles(""); !errors.Is(err, ErrMismatch) {
+	if err := m.CheckFiles("", func(string) bool { return false }); !errors.Is(err, ErrMismatch) {
 		t.Errorf("changed file: %v", err)
 	}
 }

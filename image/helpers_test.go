@@ -72,7 +72,7 @@ func TestHelperIsStoredOnceForAJob(t *testing.T) {
 		var all sync.WaitGroup
 		for pod, node := range nodes {
 			all.Go(func() {
-				if n, err := node.CopyTo(t.Context(), shared, e, job.PodIndex(pod), written[pod]); err != nil || e > 1 && n > PageSize {
+				if n, err := node.Copy(t.Context(), shared, e, job.PodIndex(pod), written[pod], CopyOptions{}); err != nil || e > 1 && n > PageSize {
 					t.Errorf("epoch %d pod %d: copied %d bytes: %v", e, pod, n, err)
 				}
 			})
@@ -97,7 +97,7 @@ func TestDamagedHelperIsNotShared(t *testing.T) {
 		_, err = f.WriteAt([]byte("damage"), 10*PageSize)
 		formattest.Must(t, err, f.Close())
 	}
-	_, err := node.CopyTo(t.Context(), other, 2, 1, writeWithHelper(t, node, 2, 1))
+	_, err := node.Copy(t.Context(), other, 2, 1, writeWithHelper(t, node, 2, 1), CopyOptions{})
 	formattest.Must(t, err)
 	wantHelper(t, node, 2, 1)
 	wantHelper(t, other, 2, 1)

@@ -46,7 +46,7 @@ func TestMoreFilesThanDescriptors(t *testing.T) {
 	src, dst := testDir(t), testDir(t)
 	var checker Verifier
 	for e := job.Epoch(1); e <= 3; e++ {
-		_, err := src.CopyTo(t.Context(), dst, e, 0, writeCrowd(t, src, e, procs))
+		_, err := src.Copy(t.Context(), dst, e, 0, writeCrowd(t, src, e, procs), CopyOptions{})
 		formattest.Must(t, err)
 		r, err := dst.Open(e, 0)
 		formattest.Must(t, err)

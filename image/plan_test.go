@@ -120,7 +120,7 @@ func TestCopyWithoutRoomForTheHelper(t *testing.T) {
 	w := writeWithHelper(t, node, 1, 0)
 	_, err := node.Copy(t.Context(), shared, 1, 0, w, CopyOptions{Options: Options{Modest: true}})
 	formattest.Must(t, err)
-	_, err = shared.CopyTo(t.Context(), next, 1, 0, w)
+	_, err = shared.Copy(t.Context(), next, 1, 0, w, CopyOptions{})
 	formattest.Must(t, err)
 	for _, d := range []*JobDir{shared, next} {
 		wantCopies(t, d, 0)

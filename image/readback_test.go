@@ -64,7 +64,7 @@ func TestReplicaIsTheReadBack(t *testing.T) {
 	r, err := d.Open(testID.Epoch, testID.Pod)
 	formattest.Must(t, err)
 	formattest.Must(t, (&Verifier{ReadBack: back}).Verify(t.Context(), r, 1), r.Close())
-	if _, err := d.CopyTo(t.Context(), testDir(t), testID.Epoch, testID.Pod, written); !errors.Is(err, ErrCorrupt) {
+	if _, err := d.Copy(t.Context(), testDir(t), testID.Epoch, testID.Pod, written, CopyOptions{}); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("replica: %v", err)
 	}
 }

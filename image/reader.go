@@ -321,15 +321,10 @@ func (r *Reader) Close() error {
 }
 
 // CheckFiles compares every file that a process of the image has mapped or
-// runs with what is at its path now, beneath root ("" for the host's own).
+// runs with what is at its path now, beneath root ("" for the host's own), except those that skip selects.
 //
 // Expected errors: ErrMismatch, naming the file.
-func (m *Manifest) CheckFiles(root string) error {
-	return m.CheckFilesExcept(root, func(string) bool { return false })
-}
-
-// CheckFilesExcept is CheckFiles without the files that skip selects.
-func (m *Manifest) CheckFilesExcept(root string, skip func(path string) bool) error {
+func (m *Manifest) CheckFiles(root string, skip func(path string) bool) error {
 	seen := map[string]bool{}
 	check := func(f *MappedFile) error {
 		if f == nil || seen[f.Path] || (f.BuildID == "" && f.SHA256 == "") {
@@ -359,37 +354,6 @@ func (m *Manifest) CheckFilesExcept(root string, skip func(path string) bool) er
 			if err := check(p.Maps[j].File); err != nil {
 				return fmt.Errorf("process %d: %w", p.PID, err)
 			}
-		}
-	}
-	return nil
-}
-
-// CheckRanks reports whether the pods' manifests together hold the ranks
-// 0..n-1 of one epoch of one job, each exactly once.
-//
-// Expected errors: ErrIncomplete for a missing rank, ErrCorrupt otherwise.
-//
-// Deprecated: lampause no longer uses it.
-func CheckRanks(n int, pods ...*Manifest) error {
-	at := map[job.Rank]job.PodIndex{}
-	for _, m := range pods {
-		if m.Job != pods[0].Job || m.Epoch != pods[0].Epoch {
-			return fmt.Errorf("%w: pod %d is of job %d epoch %d, pod %d of job %d epoch %d", ErrCorrupt,
-				m.Pod, m.Job, m.Epoch, pods[0].Pod, pods[0].Job, pods[0].Epoch)
-		}
-		for r := range m.Ranks {
-			if other, ok := at[r]; ok {
-				return fmt.Errorf("%w: rank %d is in pods %d and %d", ErrCorrupt, r, other, m.Pod)
-			}
-			if r < 0 || int(r) >= n {
-				return fmt.Errorf("%w: rank %d of %d", ErrCorrupt, r, n)
-			}
-			at[r] = m.Pod
-		}
-	}
-	for r := range job.Rank(n) {
-		if _, ok := at[r]; !ok {
-			return fmt.Errorf("%w: rank %d of %d is missing", ErrIncomplete, r, n)
 		}
 	}
 	return nil

@@ -81,7 +81,7 @@ func rottenCopy(t *testing.T) (from, to *JobDir, m model, w job.Written) {
 	m, w = twoEpochs(t, from)
 	older, err := from.Summary(3, 2)
 	formattest.Must(t, err)
-	_, err = from.CopyTo(t.Context(), to, 3, 2, older.Written())
+	_, err = from.Copy(t.Context(), to, 3, 2, older.Written(), CopyOptions{})
 	formattest.Must(t, err, older.Close())
 	rot(t, to, "3/pod2", ProcessFile(5, 3))
 	return from, to, m, w
@@ -89,7 +89,7 @@ func rottenCopy(t *testing.T) (from, to *JobDir, m model, w job.Written) {
 
 func TestCopyHealsAllEpochs(t *testing.T) {
 	from, to, m, w := rottenCopy(t)
-	_, err := from.CopyTo(t.Context(), to, 4, 2, w)
+	_, err := from.Copy(t.Context(), to, 4, 2, w, CopyOptions{})
 	formattest.Must(t, err, checkModel(to, 4, 2, m), fullCheck(to, testID))
 }
 
@@ -114,7 +114,7 @@ func TestDamagedSourceIsSuspected(t *testing.T) {
 	rot(t, from, "3/pod2", ProcessFile(5, 3))
 	path := filepath.Join(from.Path(), "3/pod2", ProcessFile(5, 3))
 	formattest.Must(t, os.Chtimes(path, time.Time{}, time.Unix(1, 0)))
-	_, err := from.CopyTo(t.Context(), testDir(t), 4, 2, w)
+	_, err := from.Copy(t.Context(), testDir(t), 4, 2, w, CopyOptions{})
 	if st, serr := os.Stat(path); !errors.Is(err, ErrCorrupt) || serr != nil || st.ModTime().Unix() == 1 {
 		t.Errorf("%v; the file is not marked as modified: %v", err, serr)
 	}
@@ -125,7 +125,7 @@ func TestDamagedHelperInSharedDirectory(t *testing.T) {
 	node, shared, name := testDir(t), testDir(t), helperPart(h.Copy).name()
 	save := func(e job.Epoch) {
 		for pod := range job.PodIndex(2) {
-			_, err := node.CopyTo(t.Context(), shared, e, pod, writeWithHelper(t, node, e, pod))
+			_, err := node.Copy(t.Context(), shared, e, pod, writeWithHelper(t, node, e, pod), CopyOptions{})
 			formattest.Must(t, err)
 		}
 	}

@@ -84,18 +84,6 @@ func (s *Store) Jobs() ([]job.ID, error) {
 	return out, nil
 }
 
-// RemoveJob deletes all images of job id. It is no error if there are none.
-//
-// Expected errors: those of the file system.
-//
-// Deprecated: Use JobDir.Remove for each epoch.
-func (s *Store) RemoveJob(id job.ID) error {
-	if err := removeAtomically(s.jobs, id.String(), "."+id.String()+goneSuffix, 2, nil); err != nil {
-		return fmt.Errorf("remove images of job %d: %w", id, err)
-	}
-	return nil
-}
-
 // remake makes a directory again that was removed while it was open, and has dir refer to the new one. The
 // descriptor keeps its number, so other goroutines may be using it. After a failure, the next use of dir fails.
 func remake(dir *os.File, mode os.FileMode) {

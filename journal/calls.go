@@ -1,8 +1,6 @@
 package journal
 
 import (
-	"errors"
-	"math"
 	"path"
 	"strings"
 	"syscall"
@@ -56,14 +54,6 @@ func (c *self) Resolve(n call.Name, follow bool) (_ call.Name, err error) {
 }
 
 func (a At) name() call.Name { return call.Name{Dir: a.Dir, Path: a.Name} }
-
-// file is the name for calls that take no directory.
-func (a At) file() string {
-	if a.Dir == unix.AT_FDCWD || a.Name == "" || a.Name[0] == '/' {
-		return a.Name
-	}
-	return procfs.OwnFD(a.Dir) + "/" + a.Name
-}
 
 // do records a call and makes it, if it concerns a covered file.
 func (j *Journal) do(c *self, in call.Intent, make func(call.Result) error) error {
@@ -171,12 +161,6 @@ func (j *Journal) Mkdir(at At, mode uint32) error {
 	return j.makeName(at, unix.S_IFDIR, true, func() error { return unix.Mkdirat(at.Dir, at.Name, mode) })
 }
 
-// Mknod is mknodat(2).
-func (j *Journal) Mknod(at At, mode uint32, dev int) error {
-	kind, valid := call.NodeKind(mode)
-	return j.makeName(at, kind, valid, func() error { return unix.Mknodat(at.Dir, at.Name, mode, dev) })
-}
-
 // Symlink is symlinkat(2).
 func (j *Journal) Symlink(target string, at At) error {
 	return j.makeName(at, unix.S_IFLNK, target != "", func() error { return unix.Symlinkat(target, at.Dir, at.Name) })
@@ -208,95 +192,7 @@ func (j *Journal) onFile(op call.Op, at At, flags int, make func() error) error 
 	return j.byName(call.Intent{Op: op, Name: at.name(), Follow: flags&unix.AT_SYMLINK_NOFOLLOW == 0}, true, make)
 }
 
-// Truncate is truncate(2). Files behind descriptors: see NoteFile.
-func (j *Journal) Truncate(at At, size int64) error {
-	in := call.Intent{Op: call.Overwrite, Name: at.name(), Follow: true, From: size}
-	return j.byName(in, size >= 0, func() error { return unix.Truncate(at.file(), size) })
-}
-
 // Chmod is fchmodat2(2).
 func (j *Journal) Chmod(at At, mode uint32, flags int) error {
 	return j.onFile(call.Permissions, at, flags, func() error { return unix.Fchmodat(at.Dir, at.Name, mode, flags) })
-}
-
-// Chown is fchownat(2).
-func (j *Journal) Chown(at At, uid, gid, flags int) error {
-	return j.onFile(call.Permissions, at, flags, func() error { return unix.Fchownat(at.Dir, at.Name, uid, gid, flags) })
-}
-
-// Utimes is utimensat(2): the times of last access and change, nil for now.
-func (j *Journal) Utimes(at At, times []unix.Timespec, flags int) error {
-	return j.onFile(call.Times, at, flags, func() error { return unix.UtimesNanoAt(at.Dir, at.Name, times, flags) })
-}
-
-// Setxattr is setxattr(2), and with AT_SYMLINK_NOFOLLOW in atFlags lsetxattr(2). Access
-// control lists are attributes, too.
-func (j *Journal) Setxattr(at At, name string, value []byte, flags, atFlags int) error {
-	set := unix.Setxattr
-	if atFlags&unix.AT_SYMLINK_NOFOLLOW != 0 {
-		set = unix.Lsetxattr
-	}
-	return j.onFile(call.Permissions, at, atFlags, func() error { return set(at.file(), name, value, flags) })
-}
-
-// Removexattr is removexattr(2), and with AT_SYMLINK_NOFOLLOW lremovexattr(2).
-func (j *Journal) Removexattr(at At, name string, atFlags int) error {
-	remove := unix.Removexattr
-	if atFlags&unix.AT_SYMLINK_NOFOLLOW != 0 {
-		remove = unix.Lremovexattr
-	}
-	return j.onFile(call.Permissions, at, atFlags, func() error { return remove(at.file(), name) })
-}
-
-// Change is what a program is about to do by itself.
-type Change int
-
-// The kinds of change. If in doubt, note the one further down the list.
-const (
-	Attributes Change = iota // mode, owner, times, extended attributes; what is added at a file's end
-	Naming                   // make a name that is free, or move a file away from it
-	Contents                 // change what is in a file, or cut it
-	Removal                  // take a name from a file, or put another file there
-)
-
-// Note records the state of a name and its file, for a change that the caller makes itself or lets
-// the program make: bind(2) creates a name, too. Symbolic links are followed for changes to a file,
-// but not for changes to names. Another process may come between the record and the change, so
-// prefer the call's own method where Journal has one.
-//
-// Expected errors: ErrOutside, and those of a look-up.
-func (j *Journal) Note(at At, c Change) error {
-	if at.Name == "" {
-		return ErrOutside
-	}
-	return j.note(at.name(), c)
-}
-
-// NoteFile records the state of the file behind a descriptor, for a call on the descriptor that the
-// program makes itself: ftruncate, fallocate, fchmod, fchown, futimens, fsetxattr.
-func (j *Journal) NoteFile(fd int, c Change) error {
-	err := j.note(call.Name{Dir: fd}, c)
-	if c == Contents && errors.Is(err, ErrOutside) {
-		name, _ := vfs.PathOf(fd) // without one it is no log
-		noteLog(j, name)
-	}
-	return err
-}
-
-func (j *Journal) note(n call.Name, c Change) (err error) {
-	follow := c == Attributes || c == Contents
-	intents := []call.Intent{{Op: call.Permissions}, {Op: call.Overwrite, From: math.MaxInt64}}
-	switch c {
-	case Contents:
-		intents[1].From = 0
-	case Removal:
-		intents = append(intents, call.Intent{Op: call.Unlink})
-	case Attributes, Naming:
-	}
-	for _, in := range intents {
-		if in.Name, in.Follow, in.Unsure = n, follow, true; err == nil {
-			err = j.do(&self{}, in, func(call.Result) error { return nil })
-		}
-	}
-	return err
 }

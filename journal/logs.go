@@ -116,13 +116,6 @@ func (l Log) LastCut() (length int64, claim string) {
 	return length, claim
 }
 
-// noteLog is noteHeldLog for a call of the job.
-func noteLog(j *Journal, name string) {
-	j.mu.RLock()
-	defer j.mu.RUnlock()
-	noteHeldLog(j, name)
-}
-
 // noteHeldLog records that the job can write to a file, if that is a Log. The caller holds Journal.mu.
 func noteHeldLog(j *Journal, name string) {
 	if !isLog(j, name) {

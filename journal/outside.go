@@ -3,7 +3,6 @@ package journal
 import (
 	"cmp"
 	"errors"
-	"os"
 
 	"golang.org/x/sys/unix"
 
@@ -18,15 +17,8 @@ import (
 // OutsideChange is what a program is about to do to a name outside of the covered directories.
 type OutsideChange string
 
-// The changes.
-const (
-	OutsideWrite   = OutsideChange(outside.OpBlind)   // change the file in ways that are not announced
-	OutsideReplace = OutsideChange(outside.OpReplace) // empty the file, or put a new one at the name
-	OutsideRemove  = OutsideChange(outside.OpRemove)  // remove the name
-	OutsideMove    = OutsideChange(outside.OpMove)    // rename the file
-
-	OutsideAttributes = OutsideChange(outside.OpScratch) // change mode or times, which only scratch files get back
-)
+// OutsideAttributes is a change of mode or times, which only scratch files get back.
+const OutsideAttributes = OutsideChange(outside.OpScratch)
 
 // NoteOutside logs a change for which another method has returned ErrOutside. name is absolute, and
 // has no links.
@@ -34,43 +26,6 @@ func (j *Journal) NoteOutside(name string, c OutsideChange) {
 	j.mu.RLock()
 	defer j.mu.RUnlock()
 	j.noteOutside(name, outside.Change{Op: outside.Op(c)})
-}
-
-// OpenOutside follows an Open of a regular file that has returned ErrOutside; name is as for NoteOutside.
-// With announce, it opens the file.
-//
-// Expected errors: ErrOutside, when the program is to make the call itself; those of openat(2).
-func (j *Journal) OpenOutside(at At, name string, flags int, mode uint32, announce bool) (int, error) {
-	j.mu.RLock()
-	defer j.mu.RUnlock()
-	if !j.noteOutside(name, outside.Change{Op: outside.OpOpen, Flags: flags}) || !announce && !call.Exclusive(flags) {
-		return -1, ErrOutside
-	}
-	return openFile(at.Dir, at.Name, flags, mode)
-}
-
-// MakeOutside follows a Symlink or Mknod that has returned ErrOutside, and makes the call. name is as for NoteOutside.
-//
-// Expected errors: ErrOutside, when the program is to make the call itself; those of call.
-func (j *Journal) MakeOutside(name string, call func() error) error {
-	if !j.LogsOutside(name) {
-		return ErrOutside
-	}
-	if _, err := os.Lstat(name); vfs.Absent(err) {
-		j.NoteOutside(name, OutsideChange(outside.OpMade))
-	}
-	return call()
-}
-
-// MkdirOutside is MakeOutside for Mkdir.
-func (j *Journal) MkdirOutside(at At, name string, mode uint32) error {
-	f, _ := vfs.Look(at.Dir, at.Name) // else it is of no kind
-	j.mu.RLock()
-	reused := j.LogsOutside(name) && f.Is(unix.S_IFDIR) && j.takeLeftover(f.ID, func() bool { return true })
-	if j.mu.RUnlock(); reused {
-		return nil
-	}
-	return j.MakeOutside(name, func() error { return unix.Mkdirat(at.Dir, at.Name, mode) })
 }
 
 // outside is record for a call whose names have no journal.

@@ -30,7 +30,6 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/api"
 	"github.com/lampause/lampause/lamd/frames"
@@ -232,7 +231,7 @@ func (d *Daemon) openScheduler(ctx context.Context) error {
 	d.lead = lead.New(lead.Config{
 		Scheduler: d.sched, News: d.news.after, Peers: d.peers, Relay: d.relay, Doubts: d.member.Doubts, Late: d.member.Late, Silent: d.member.Silent, Answers: d.member.Answers, Fence: d.cfg.Fence, Began: d.leader.Changed,
 		Stuck: d.sched.Mark, Log: component(d.log, "conductor"), May: func(id job.ID) bool { return d.stores.May(id) },
-		Conduct: conduct.Config{Standby: true, Measure: true, Pair: stream.Match, SetDigest: image.SetDigest, Lease: nodeapi.LeaseTTL, LeaseMargin: nodeapi.LeaseMargin, Silence: d.cfg.hangGrace, Await: d.cfg.await, PrefetchBytes: nodeapi.PrefetchBytes, CommonDir: d.cfg.commonDir != ""},
+		Conduct: conduct.Config{Standby: true, Measure: true, SetDigest: image.SetDigest, Lease: nodeapi.LeaseTTL, LeaseMargin: nodeapi.LeaseMargin, Silence: d.cfg.hangGrace, Await: d.cfg.await, PrefetchBytes: nodeapi.PrefetchBytes, CommonDir: d.cfg.commonDir != ""},
 	})
 	d.stores = &images.Stores{
 		Self: d.cfg.Node, Nodes: d.alive, Peers: d.peers, Log: component(d.log, "images"), State: d.sched.State, Apply: d.lead.Apply, Term: d.lead.Term, News: d.news.after,

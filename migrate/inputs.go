@@ -69,7 +69,7 @@ func planInputs(ctx context.Context, cfg *Config, root string, m *image.Manifest
 			p.resolve(cfg, in, what, &now)
 		}
 	}
-	return p, m.CheckFilesExcept(root, func(path string) bool { return inputs[path] || helpers[path] || comesBack(path) })
+	return p, m.CheckFiles(root, func(path string) bool { return inputs[path] || helpers[path] || comesBack(path) })
 }
 
 // harmless reports whether the processes get the file at the input's path without further ado.

@@ -270,7 +270,7 @@ func (b *builder) check(ctx context.Context) (stamps map[string]stamp, err error
 			err = b.checkPrograms(stamps)
 		}
 		if err == nil {
-			err = b.m.CheckFilesExcept(b.root, func(path string) bool { return stamps[path] == stamp{} })
+			err = b.m.CheckFiles(b.root, func(path string) bool { return stamps[path] == stamp{} })
 		}
 	} else {
 		err = b.checkInputs(ctx)
@@ -333,17 +333,6 @@ func (b *builder) add(p *rebuilt) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.out.procs = append(b.out.procs, p)
-}
-
-// Process returns the frozen process that has the given pid inside the pod, or nil. The Restored keeps
-// ownership: callers may read and write the process, but not thaw it.
-func (r *Restored) Process(pid int) *proc.Frozen {
-	for _, p := range r.procs {
-		if p.img.PID == pid {
-			return p.f
-		}
-	}
-	return nil
 }
 
 // PIDs returns the pids of the processes as the caller sees them, by their

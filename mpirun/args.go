@@ -15,7 +15,7 @@ import (
 
 // fail returns an error that carries mpirun's exit status.
 func fail(exit int, format string, args ...any) error {
-	return apierror.New(apierror.Refused, "%w", &Error{Exit: exit, Err: fmt.Errorf(format, args...)}).WithExit(exit)
+	return apierror.New(apierror.Refused, format, args...).WithExit(exit)
 }
 
 // parse reads the flags in front of the program, and where a ":" follows, those of the next program. set

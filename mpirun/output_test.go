@@ -339,7 +339,7 @@ func TestPositionsOfAnotherUser(t *testing.T) {
 	if err := errors.Join(os.Mkdir(dirs.Clients(), 0o700), os.Symlink(victim, filepath.Join(dirs.Clients(), "7.pos")), os.Chown(dirs.Runtime, 1500, 1500)); err != nil {
 		t.Fatal(err)
 	}
-	Restarted(dirs, 7, control.Cursor{{FD: 1}: 5})
+	Restarted(dirs, 7, control.Cursor{{FD: 1}: 5}, nil)
 	p := openPositions(dirs, 7)
 	p.reached(1)(0, 5)
 	p.close(true)

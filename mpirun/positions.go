@@ -116,11 +116,9 @@ func positionsPath(d paths.Dirs, id job.ID) string {
 // Restarted notes that job id goes on from an epoch at which its output had reached
 // the positions in at, so that the next `lam attach` begins there, or where a client stopped
 // if that is earlier. It never begins later: the job may print other text this time. See openPositions.
-func Restarted(d paths.Dirs, id job.ID, at control.Cursor) { RestartedUnread(d, id, at, nil) }
-
-// RestartedUnread is Restarted for an epoch at which the last bytes of some streams, as many as unread
-// says, had not been read. They are printed, too, unless a client is known to have printed them since.
-func RestartedUnread(d paths.Dirs, id job.ID, at, unread control.Cursor) {
+// The last bytes of some streams, as many as unread says, had not been read at the epoch. They are printed, too,
+// unless a client is known to have printed them since.
+func Restarted(d paths.Dirs, id job.ID, at, unread control.Cursor) {
 	p := openPositions(d, id)
 	if !p.found {
 		p.setGuessed(true)
@@ -149,7 +147,7 @@ func (p *positions) setGuessed(is bool) (was bool) {
 }
 
 // Renumbered passes the record of a client that was killed on to job id, if that is the same job under a
-// new number. It is called before RestartedUnread, with the same positions. key returns
+// new number. It is called before Restarted, with the same positions. key returns
 // control.JobDetail.Key, or "" if that is not known.
 func Renumbered(d paths.Dirs, id job.ID, at, unread control.Cursor, key func(job.ID) string) {
 	if _, err := os.Lstat(positionsPath(d, id)); err == nil {

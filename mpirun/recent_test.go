@@ -44,7 +44,7 @@ func TestClientAfterAKilledOne(t *testing.T) {
 			return r
 		}
 		if client(c.before); c.restart > 0 {
-			Restarted(dirs, 7, control.Cursor{{FD: 1}: int64(c.restart)})
+			Restarted(dirs, 7, control.Cursor{{FD: 1}: int64(c.restart)}, nil)
 		}
 		r := client(c.after)
 		err := errors.Join(r.replay.release(true), r.replay.finish(), r.replay.verdict())

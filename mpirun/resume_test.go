@@ -38,7 +38,7 @@ func TestRestartAfterAKilledClient(t *testing.T) {
 		pos := openPositions(dirs, 7)
 		pos.reached(1)(0, stopped)
 		pos.close(false)
-		Restarted(dirs, 7, control.Cursor{{FD: 1}: 4})
+		Restarted(dirs, 7, control.Cursor{{FD: 1}: 4}, nil)
 		pos = openPositions(dirs, 7)
 		at, err := pos.load()
 		pos.close(true)

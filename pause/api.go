@@ -16,7 +16,6 @@ import (
 	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/rollback"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
@@ -28,8 +27,6 @@ var (
 	ErrOrder = errors.New("step out of order")
 	// ErrUnknownEpoch means that the pod keeps no state of the requested epoch.
 	ErrUnknownEpoch = errors.New("epoch is not kept here")
-	// ErrBudget means that the copy would need more memory than is allowed.
-	ErrBudget = memory.ErrBudget
 	// ErrLost means that a rank could not be put back and must be restored from its image;
 	// Report.LostRanks names the ranks.
 	ErrLost = rollback.ErrLost

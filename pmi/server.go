@@ -62,9 +62,6 @@ type Config struct {
 
 	// BeforeResume, which is optional, is called before a paused server continues. It must not call the server.
 	BeforeResume func()
-
-	// Deprecated: Set Others. This field is used only if that is nil.
-	Fencer Fencer
 }
 
 // Pauses of the driver.
@@ -304,7 +301,7 @@ func (s *Server) barrier(ctx context.Context, f Barrier) {
 // meet repeats a request to the others until that succeeds or ctx ends.
 func (s *Server) meet(ctx context.Context, f Barrier) map[string]string {
 	for ctx.Err() == nil {
-		puts, err := s.cfg.meet(ctx, f)
+		puts, err := s.cfg.Others.Meet(ctx, f)
 		if err == nil {
 			return puts
 		}

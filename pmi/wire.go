@@ -24,9 +24,6 @@ var (
 	// ErrProtocol marks a line that no PMI-1 client sends. The rank cannot be
 	// served any longer.
 	ErrProtocol = errors.New("pmi: protocol violation")
-	// ErrRefused marks a request that is understood and not granted (spawn,
-	// publish).
-	ErrRefused = errors.New("pmi: refused")
 	// ErrVersion marks a rank that speaks another version; its number follows. The
 	// rank is told, and ends MPI_Init with an error.
 	ErrVersion = errors.New("PMI version")

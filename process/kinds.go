@@ -10,15 +10,8 @@ import (
 
 // The names in this file are the public face of package fdkind, which has the details.
 
-var (
-	// ErrReplaced means that a path leads to a different file than at the epoch.
-	ErrReplaced = fdkind.ErrReplaced
-	// ErrNotifies means that a process has asked to be notified of a message, which cannot be saved.
-	ErrNotifies = fdkind.ErrNotifies
-)
-
-// InitNamespaces is the directory with the namespaces of a program's init, in the program's file tree.
-const InitNamespaces = fdkind.InitNamespaces
+// ErrReplaced means that a path leads to a different file than at the epoch.
+var ErrReplaced = fdkind.ErrReplaced
 
 // OpenNoted opens a file of the tree root by the path that the checkpoint noted, following no symbolic link.
 func OpenNoted(root, path string, flags int, mode uint32) (int, error) {
@@ -29,15 +22,6 @@ func OpenNoted(root, path string, flags int, mode uint32) (int, error) {
 func OpenSame(root string, f *image.FileState, flags int) (int, error) {
 	return fdkind.OpenSame(root, f, flags)
 }
-
-// OpenAbove opens, with O_PATH, the directory of the file tree root in which e is recreated.
-func OpenAbove(root string, e *image.DeletedEntry) (int, error) { return fdkind.OpenAbove(root, e) }
-
-// QueueDir returns a directory with the POSIX message queues of process pid, "" if they are not its own.
-func QueueDir(pid int) (string, error) { return fdkind.QueueDir(pid) }
-
-// ReadQueue describes the queue at path, except for its name. Every process that has it must be frozen.
-func ReadQueue(path string) (q image.Queue, err error) { return fdkind.ReadQueue(path) }
 
 // RestoreQueues changes the POSIX message queues of f's IPC namespace to those of want, before Make.
 func (x *Descriptions) RestoreQueues(ctx context.Context, f *proc.Frozen, want []image.Queue) error {

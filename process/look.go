@@ -26,29 +26,19 @@ import (
 //
 // Expected errors: those of proc.Batch.Run; proc.ErrUnsupported.
 func Look(ctx context.Context, f *proc.Frozen) (*image.Process, error) {
-	return lookAtAll(ctx, f, false)
-}
-
-// LookToKeep is Look for a checkpoint: it refuses state that could not be restored.
-//
-// Expected errors: as for Look.
-func LookToKeep(ctx context.Context, f *proc.Frozen) (*image.Process, error) {
-	return lookAtAll(ctx, f, true)
-}
-
-// LookToKeepOwners is LookToKeep for a caller who knows that only the descriptors fds can have an owner or a signal.
-//
-// Expected errors: as for Look.
-func LookToKeepOwners(ctx context.Context, f *proc.Frozen, fds []int) (*image.Process, error) {
-	return look(ctx, f, fds, true)
-}
-
-func lookAtAll(ctx context.Context, f *proc.Frozen, keep bool) (*image.Process, error) {
 	fds, err := procfs.FDs(f.PID)
 	if err != nil {
 		return nil, err
 	}
-	return look(ctx, f, fds, keep)
+	return look(ctx, f, fds, false)
+}
+
+// LookToKeep is Look for a checkpoint: it refuses state that could not be restored. Only the descriptors fds can have
+// an owner or a signal.
+//
+// Expected errors: as for Look.
+func LookToKeep(ctx context.Context, f *proc.Frozen, fds []int) (*image.Process, error) {
+	return look(ctx, f, fds, true)
 }
 
 func look(ctx context.Context, f *proc.Frozen, fds []int, keep bool) (*image.Process, error) {

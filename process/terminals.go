@@ -12,11 +12,6 @@ import (
 	"github.com/lampause/lampause/internal/proc"
 )
 
-// Terminal returns our descriptor of a terminal, or -1 if we have none.
-func (x *Descriptions) Terminal(terminal uint64) int {
-	return x.FD(x.restorer().PtyEnd(terminal, false))
-}
-
 // Controlling returns our descriptor through which a session acquires a terminal, or -1 if we have
 // none. The master will do when no process has the terminal itself open.
 func (x *Descriptions) Controlling(terminal uint64) int {

@@ -64,7 +64,7 @@ type Join struct {
 	Slots   int        `json:"slots"`
 	Apart   bool       `json:"apart,omitempty"` // see Node.Apart
 
-	Machine   *job.Machine       `json:"machine,omitempty"`   // nil from an older lamd
+	Machine   *job.Machine       `json:"machine,omitempty"`   // nil in the logs of earlier releases
 	Addresses *job.NodeAddresses `json:"addresses,omitempty"` // likewise
 
 	// LastJob is the highest job number in the node's image store. A fresh log that starts with old images
@@ -89,7 +89,7 @@ type Join struct {
 // about pods that were given to later boots.
 type UnsettledPod struct {
 	job.PodID
-	Boot job.Boot `json:"boot,omitempty"` // of the node when the pod ended; 0 from an older lamd
+	Boot job.Boot `json:"boot,omitempty"` // of the node when the pod ended; 0 in the logs of earlier releases
 }
 
 // Leave removes a node without pods from the view and from the voters. It also removes a dead node that will

@@ -389,26 +389,6 @@ func (r *Recovery) IsLost(p job.PodIndex) bool {
 	return slices.ContainsFunc(r.Lost, func(l LostPod) bool { return l.Pod == p })
 }
 
-// ImagesOn returns the epochs of a job whose files a node may keep. lamd
-// deletes the others, but none above LastEpoch: those belong to a checkpoint
-// that this replica has not heard of yet.
-func (s *State) ImagesOn(node job.NodeID, id job.ID) []job.Epoch {
-	j := s.Jobs[id]
-	if j == nil {
-		return nil
-	}
-	var out []job.Epoch
-	for _, e := range j.Epochs {
-		if slices.ContainsFunc(e.Images, func(im PodImage) bool { return slices.Contains(im.Holders, node) }) {
-			out = append(out, e.Epoch)
-		}
-	}
-	if j.Tentative != nil {
-		out = append(out, j.Tentative.Epoch)
-	}
-	return out
-}
-
 // AliveNodes returns the living nodes in the order of their names, n2 before n10.
 func (s *State) AliveNodes() []Node {
 	var out []Node

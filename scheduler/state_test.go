@@ -200,3 +200,21 @@ func TestDamagedImages(t *testing.T) {
 		t.Errorf("an old state was written to: %s", d)
 	}
 }
+
+// ImagesOn returns the epochs of a job of which a node holds an image.
+func (s *State) ImagesOn(node job.NodeID, id job.ID) []job.Epoch {
+	j := s.Jobs[id]
+	if j == nil {
+		return nil
+	}
+	var out []job.Epoch
+	for _, e := range j.Epochs {
+		if slices.ContainsFunc(e.Images, func(im PodImage) bool { return slices.Contains(im.Holders, node) }) {
+			out = append(out, e.Epoch)
+		}
+	}
+	if j.Tentative != nil {
+		out = append(out, j.Tentative.Epoch)
+	}
+	return out
+}

@@ -45,8 +45,6 @@ func (s *sim) askOf(act conduct.Action) ask {
 		op := string(a.Request.Op)
 		q := ask{listed: len(a.Request.Book), kind: op, ref: a.Ref, node: a.Node, limit: a.Timeout, work: op, body: func() any { return a.Request }, reply: &podapi.PhaseReply{}}
 		switch a.Request.Op {
-		case podapi.OpFreeze:
-			q.reply.Pairs = true
 		case podapi.OpCaptureRecv:
 			if q.reply.Sum = s.sumOf(a.Pod); q.reply.Sum != 0 {
 				summing := duration(float64(s.result.Ends)*s.model.Pairing.SumNS, time.Nanosecond)
@@ -57,7 +55,7 @@ func (s *sim) askOf(act conduct.Action) ask {
 		case podapi.OpWrite:
 			q.direct, q.reply.Written = true, written(a)
 		case podapi.OpStop:
-			q.reply.BookSum, q.reply.Pairs = s.bookSum(a.Request.Lost), true
+			q.reply.BookSum = s.bookSum(a.Request.Lost)
 		case podapi.OpRelease:
 			q.ends = func() { s.resumePMI(a.Pod) }
 		case podapi.OpCommit, podapi.OpAbandon, podapi.OpLoad:

@@ -77,8 +77,7 @@ func Read(resp *http.Response) *Error {
 	return e
 }
 
-// FromStatus returns the code for an answer that has none: from net/http, or from a
-// supervisor that an older lamd started.
+// FromStatus returns the code for an answer that has none, such as one from net/http.
 func FromStatus(status int) Code {
 	if status == http.StatusBadGateway { // of a proxy
 		return Unavailable

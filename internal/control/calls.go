@@ -39,7 +39,7 @@ func (c *Client) Jobs(ctx context.Context) ([]Job, error) {
 
 // StoredJobs lists the jobs of earlier clusters whose checkpoints are on the nodes.
 //
-// Expected errors: *apierror.Error; apierror.NoSuch from an older lamd.
+// Expected errors: *apierror.Error.
 func (c *Client) StoredJobs(ctx context.Context) (jobs []Job, err error) {
 	err = c.call(ctx, request{method: http.MethodGet, path: "/v1/stored"}, &jobs)
 	return jobs, err

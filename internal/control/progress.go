@@ -24,7 +24,7 @@ type ProgressStep struct {
 // Progress asks once for the progress of a job or, if id is 0, of the jobs that have ranks on nodes or are
 // leaving them.
 //
-// Expected errors: *apierror.Error; apierror.NoSuch from an older lamd.
+// Expected errors: *apierror.Error.
 func (c *Client) Progress(ctx context.Context, id job.ID, nodes []job.NodeID) (p Progress, err error) {
 	q := url.Values{}
 	if id != 0 {

@@ -18,10 +18,9 @@ const (
 	uffdFeatureWPAsync      = 1 << 15
 	uffdRegisterModeWP      = 1 << 1
 
-	uffdioAPI        = 0xc018aa3f // _IOWR(0xAA, 0x3F, struct uffdio_api)
-	uffdioRegister   = 0xc020aa00 // _IOWR(0xAA, 0x00, struct uffdio_register)
-	uffdioProtect    = 0xc018aa06 // _IOWR(0xAA, 0x06, struct uffdio_writeprotect)
-	uffdioUnregister = 0x8010aa01 // _IOR(0xAA, 0x01, struct uffdio_range)
+	uffdioAPI      = 0xc018aa3f // _IOWR(0xAA, 0x3F, struct uffdio_api)
+	uffdioRegister = 0xc020aa00 // _IOWR(0xAA, 0x00, struct uffdio_register)
+	uffdioProtect  = 0xc018aa06 // _IOWR(0xAA, 0x06, struct uffdio_writeprotect)
 )
 
 type uffdioAPIArg struct{ api, features, ioctls uint64 }
@@ -65,16 +64,6 @@ func (s *Sys) UffdUnprotect(fd, pid int, r Range) error {
 	arg := [3]uint64{r.Start, r.Len(), 0}
 	return s.do("uffd unprotect", pid, func() error {
 		return ioctlPtr(fd, uffdioProtect, unsafe.Pointer(&arg[0]))
-	})
-}
-
-// UffdUnregister ends the tracking of r.
-//
-// Deprecated: Close the userfaultfd.
-func (s *Sys) UffdUnregister(fd, pid int, r Range) error {
-	arg := [2]uint64{r.Start, r.Len()}
-	return s.do("uffd unregister", pid, func() error {
-		return ioctlPtr(fd, uffdioUnregister, unsafe.Pointer(&arg[0]))
 	})
 }
 

@@ -235,11 +235,6 @@ func (d Dirs) Authority(cluster string) string {
 	return filepath.Join(d.State, "authority-"+cluster+".json")
 }
 
-// JobState is the directory of a job's images on a node.
-func (d Dirs) JobState(n job.NodeID, id job.ID) string {
-	return filepath.Join(d.NodeState(n), "jobs", id.String())
-}
-
 // Nodes lists the nodes that have a lamd socket beneath Runtime, in the order
 // of their names. The sockets may be dead.
 func (d Dirs) Nodes() []job.NodeID {

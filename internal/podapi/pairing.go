@@ -1,7 +1,6 @@
 package podapi
 
 import (
-	"encoding/json"
 	"net/netip"
 
 	"github.com/lampause/lampause/job"
@@ -25,6 +24,6 @@ type PairRequest struct {
 
 // PairReply is the result of stream.Pairing.Compare.
 type PairReply struct {
-	Cancels bool            `json:"cancels,omitempty"`
-	Marks   json.RawMessage `json:"marks,omitempty"`
+	Cancels bool   `json:"cancels,omitempty"`
+	Marks   []byte `json:"marks,omitempty"`
 }

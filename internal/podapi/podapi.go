@@ -14,27 +14,15 @@
 package podapi
 
 import (
-	"encoding/json"
 	"errors"
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/job"
 )
 
-// Version is the protocol version, which a supervisor states in its Status. It rises with every change to what
-// lamd and supervisors send each other; TestPodProtocol in internal/check/compat checks that. Paths keep their "/v1".
-//
-// Releases up to 2683f688 all state 1, although they differ. Version 2 is what 2683f688 speaks. Version 3 adds
-// Event.Loss, and version 4 the pairing among pods. Version 5 adds job.Spec.WarmSpare and PhaseRequest.Replicated.
-// Version 6 adds job.Spec.PIDs, and version 7 PathFabric.
-const Version = 7
-
-// OldestVersion is the oldest protocol whose supervisors this lamd can drive.
-const OldestVersion = 2
-
-// SpecVersion is the format version of a stored PodSpec, and of the other files in a pod's directory. It rises with
-// the protocol, so that an older lamd refuses to start, and does not end a pod that it cannot drive.
-const SpecVersion = Version
+// SpecVersion is the format version of a stored PodSpec, and of the other files in a pod's directory. The protocol has
+// no version, because a daemon drives only the pods of its own build.
+const SpecVersion = 8
 
 // Socket is the name of the unix socket inside a pod's runtime directory.
 const Socket = "pod.sock"
@@ -56,6 +44,7 @@ type Header struct {
 // lamd before it forks the supervisor.
 type PodSpec struct {
 	Header
+	Build     string             `json:"build"` // of lamd, as it prints its version
 	Spec      job.Spec           `json:"spec"`
 	Node      job.NodeID         `json:"node"`
 	Boot      job.Boot           `json:"boot,omitempty"` // boot of Node that the log placed the pod on; any other boot refuses the pod
@@ -128,20 +117,18 @@ const (
 // PhaseRequest is the body of POST /v1/phase.
 type PhaseRequest struct {
 	Header
-	Op         Op                 `json:"op"`
-	Epoch      job.Epoch          `json:"epoch"`
-	DeadlineMS int64              `json:"deadline_ms"`          // from receipt or the job's last progress, CLOCK_MONOTONIC
-	Peers      json.RawMessage    `json:"peers,omitempty"`      // Resume: the other ends of this pod's connections, as stream.Match returned them
-	Lost       []job.PodIndex     `json:"lost,omitempty"`       // Rollback: pods that are rebuilt
-	Book       []job.PodAddress   `json:"book,omitempty"`       // Rollback, Restore: the new address book
-	Moved      []job.PodAddress   `json:"moved,omitempty"`      // Rollback: in place of Book, its lines that have changed
-	Placement  []job.PodPlacement `json:"placement,omitempty"`  // not sent any more: no supervisor has ever read it
-	SetDigest  string             `json:"set_digest,omitempty"` // Commit
-	RaftIndex  uint64             `json:"raft_index,omitempty"` // Commit
-	Claim      string             `json:"claim,omitempty"`      // Files: the same for all pods, and unique to this attempt
-	Oldest     job.Epoch          `json:"oldest,omitempty"`     // CaptureSend, Commit: the oldest epoch that the job may still return to; epochs held only by a shared directory count only at Commit
-	Suspended  bool               `json:"suspended,omitempty"`  // Resume, Release: the ranks stay stopped, and execute nothing before OpContinue
-	Promote    bool               `json:"promote,omitempty"`    // Resume: connections between pods move to the hosts' own network first; the same for all pods
+	Op         Op               `json:"op"`
+	Epoch      job.Epoch        `json:"epoch"`
+	DeadlineMS int64            `json:"deadline_ms"`          // from receipt or the job's last progress, CLOCK_MONOTONIC
+	Lost       []job.PodIndex   `json:"lost,omitempty"`       // Rollback: pods that are rebuilt
+	Book       []job.PodAddress `json:"book,omitempty"`       // Rollback, Restore: the new address book
+	Moved      []job.PodAddress `json:"moved,omitempty"`      // Rollback: in place of Book, its lines that have changed
+	SetDigest  string           `json:"set_digest,omitempty"` // Commit
+	RaftIndex  uint64           `json:"raft_index,omitempty"` // Commit
+	Claim      string           `json:"claim,omitempty"`      // Files: the same for all pods, and unique to this attempt
+	Oldest     job.Epoch        `json:"oldest,omitempty"`     // CaptureSend, Commit: the oldest epoch that the job may still return to; epochs held only by a shared directory count only at Commit
+	Suspended  bool             `json:"suspended,omitempty"`  // Resume, Release: the ranks stay stopped, and execute nothing before OpContinue
+	Promote    bool             `json:"promote,omitempty"`    // Resume: connections between pods move to the hosts' own network first; the same for all pods
 
 	// Live is set in a move, whose epoch is on no disk. From its Freeze on the ranks stand, even after Resume,
 	// until an Abandon, the deadline, or the Release of the recovery that follows. Write goes only to the pods
@@ -149,7 +136,6 @@ type PhaseRequest struct {
 	// Rollback only sets the connections anew.
 	Live bool `json:"live,omitempty"`
 
-	Pairs      bool `json:"pairs,omitempty"`       // CaptureRecv: the pods pair their connections among themselves, as all of them can
 	Leaves     bool `json:"leaves,omitempty"`      // CaptureSend: the pod is about to leave its node
 	LocksFreed bool `json:"locks_freed,omitempty"` // Restore: see migrate.Config
 
@@ -168,9 +154,7 @@ type CommonRoom struct {
 
 // PhaseReply is the answer to an op.
 type PhaseReply struct {
-	Marks     json.RawMessage    `json:"marks,omitempty"` // CaptureRecv without Pairs: the pod's ends of connections, for stream.Match
-	Sum       uint64             `json:"sum,omitempty"`   // CaptureRecv with Pairs: see stream.Pairing
-	Pairs     bool               `json:"pairs,omitempty"` // Freeze, Stop: the pod knows PhaseRequest.Pairs, and restores connections in batches
+	Sum       uint64             `json:"sum,omitempty"` // CaptureRecv: see stream.Pairing
 	Written   *job.Written       `json:"written,omitempty"`
 	TimesMS   map[string]float64 `json:"times_ms,omitempty"` // phase parts, for the bill
 	Bytes     int64              `json:"bytes,omitempty"`
@@ -179,7 +163,6 @@ type PhaseReply struct {
 	Promoted  int                `json:"promoted,omitempty"`   // Resume: the pod's ends of connections that are on the hosts' own network
 	Held      bool               `json:"held,omitempty"`       // CaptureRecv, Resume: the ranks wait for their image
 	StoodMS   float64            `json:"stood_ms,omitempty"`   // Write: for how long they did
-	LostMS    float64            `json:"lost_ms,omitempty"`    // Commit, up to version 4: the pod's estimate of lost run time; ignored
 	LostRanks []job.Rank         `json:"lost_ranks,omitempty"` // ranks that could not be put back: to be restored as lost
 	Notes     []job.Note         `json:"notes,omitempty"`      // Files, Rollback, Restore: what was not restored, such as overwritten files
 	BookSum   string             `json:"book_sum,omitempty"`   // Stop: of the pod's address book, see BookSum
@@ -192,7 +175,6 @@ type PhaseReply struct {
 type PhaseFailure struct {
 	PhaseReply
 	apierror.Error
-	Retry bool `json:"retry,omitempty"` // stands for NotNow where Code is missing: in answers of older supervisors
 }
 
 // ErrRetry, wrapped in the error of an op that cannot be done, becomes
@@ -248,7 +230,6 @@ type BarrierReply struct {
 
 // Status is the answer of GET /v1/status.
 type Status struct {
-	Version int `json:"version"`
 	Header
 	Pod           job.PodIndex `json:"pod"`
 	Node          job.NodeID   `json:"node"`

@@ -49,9 +49,6 @@ type dialing struct {
 // Caller is what a pod says of a connection that it has made.
 type Caller struct {
 	From, To netip.AddrPort // virtual
-
-	// Deprecated: It is ignored.
-	Deep bool
 }
 
 // OnHost returns Streams for a pod with the address self, in the network of its host, and their table. processes lists
@@ -59,7 +56,7 @@ type Caller struct {
 //
 // Expected errors: kernel errors.
 func (s *Streams) OnHost(self netip.Addr, hosts Hosts, processes func() []int, guarded func(pid int) bool) (*Streams, *Hosted, error) {
-	o, err := s.OverOnly(hosts, guarded)
+	o, err := s.Over(hosts, guarded)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -274,13 +274,6 @@ func (h *Hosted) stillListens(p *port) bool {
 	return now != nil && now.virtual == p.virtual
 }
 
-// Listens reports whether the listener with a cookie may still be open.
-func (h *Hosted) Listens(cookie uint64) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.ports[cookie] != nil && h.stillListens(h.ports[cookie])
-}
-
 // Resolve returns the real address of the listener that takes connections to a virtual address of this pod. Without one,
 // foreign says whether a connection may go to that very address, because a program that is no pod listens there at a
 // port that this pod has never served.

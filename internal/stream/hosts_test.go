@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
 
@@ -44,7 +46,7 @@ func promoting(t testing.TB, room int, ps []*party) *labHosts {
 }
 
 func (h *labHosts) serve(p *party, room int) {
-	s, err := p.s.Over(h)
+	s, err := p.s.Over(h, nil)
 	must(h.t, err)
 	if p.s = s; room > 0 {
 		s.promoted.room, s.promoted.receiveMost = min(room, s.promoted.room), min(room, s.promoted.receiveMost)
@@ -233,4 +235,14 @@ func rollBack(ps []*party, gen uint64) {
 	for _, p := range ps {
 		p.release()
 	}
+}
+
+// Slots lists which descriptors are sockets of the set.
+func (set *Set) Slots() []Slot {
+	slots := slices.Clone(set.slots)
+	for i, s := range slots {
+		info, err := procfs.ReadFDInfo(s.PID, s.FD)
+		slots[i].CloExec = err == nil && info.Flags&unix.O_CLOEXEC != 0
+	}
+	return slots
 }

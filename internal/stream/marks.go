@@ -2,9 +2,7 @@ package stream
 
 import (
 	"bytes"
-	"encoding/base64"
 	"encoding/gob"
-	"encoding/json"
 	"fmt"
 	"sync/atomic"
 
@@ -39,55 +37,23 @@ type Mark struct {
 	unpaired *atomic.Bool // in the Hosted pod that has the end: set by Pair if the peer is missing
 }
 
-// Match is Pair for callers that only carry marks from pod to pod, such as the leader of older pods: it
-// takes and returns JSON.
-//
-// Expected errors: those of Pair; one that is no *Refusal when a pod's marks
-// cannot be read.
-func Match(pods map[job.PodIndex]json.RawMessage) (map[job.PodIndex]json.RawMessage, error) {
-	marks := make(map[job.PodIndex][]Mark, len(pods))
-	for pod, text := range pods {
-		var err error
-		if marks[pod], err = DecodeMarks(text); err != nil {
-			return nil, fmt.Errorf("pod %d: %w", pod, err)
-		}
-	}
-	peers, err := Pair(marks)
-	if err != nil {
-		return nil, err
-	}
-	out := make(map[job.PodIndex]json.RawMessage, len(peers))
-	for pod, list := range peers {
-		if out[pod], err = EncodeMarks(list); err != nil {
-			return nil, fmt.Errorf("pod %d: %w", pod, err)
-		}
-	}
-	return out, nil
-}
-
-// EncodeMarks returns marks as text for another pod: a JSON string that holds their gob. The ranks stand
-// while it passes four programs, each of which would take longer to parse the objects than the capture takes.
-func EncodeMarks(marks []Mark) (json.RawMessage, error) {
+// EncodeMarks returns the gob of marks, for another pod. The ranks stand while it passes four programs, each of which
+// would take longer to parse JSON objects than the capture takes.
+func EncodeMarks(marks []Mark) ([]byte, error) {
 	var packed bytes.Buffer
 	if err := gob.NewEncoder(&packed).Encode(marks); err != nil {
 		return nil, fmt.Errorf("stream: marks: %w", err)
 	}
-	return append(base64.StdEncoding.AppendEncode([]byte{'"'}, packed.Bytes()), '"'), nil
+	return packed.Bytes(), nil
 }
 
-// DecodeMarks reads what EncodeMarks wrote, or a JSON array of marks. Empty text means no marks.
-func DecodeMarks(text json.RawMessage) ([]Mark, error) {
-	if len(text) == 0 {
+// DecodeMarks reads what EncodeMarks wrote. No bytes are no marks.
+func DecodeMarks(packed []byte) ([]Mark, error) {
+	if len(packed) == 0 {
 		return nil, nil
 	}
 	var marks []Mark
-	var err error
-	if text[0] == '"' {
-		err = gob.NewDecoder(base64.NewDecoder(base64.StdEncoding, bytes.NewReader(bytes.Trim(text, `"`)))).Decode(&marks)
-	} else {
-		err = json.Unmarshal(text, &marks)
-	}
-	if err != nil {
+	if err := gob.NewDecoder(bytes.NewReader(packed)).Decode(&marks); err != nil {
 		return nil, fmt.Errorf("stream: marks: %w", err)
 	}
 	return marks, nil

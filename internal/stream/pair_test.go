@@ -3,7 +3,6 @@ package stream
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"net/netip"
 	"strings"
@@ -90,33 +89,15 @@ func TestPairGivesOtherEnds(t *testing.T) {
 	}
 }
 
-// TestMatch: what the leader carries says the same as the marks do.
-func TestMatch(t *testing.T) {
-	const a, b = "10.0.0.1:1", "10.0.0.2:2"
-	ab, ba := m(a, b, stateEstablished, 1, 0, 2), m(b, a, stateEstablished, 2, 0, 1)
-	text := func(marks ...Mark) json.RawMessage {
-		out, err := EncodeMarks(marks)
-		must(t, err)
-		return out
-	}
-	got, err := Match(map[job.PodIndex]json.RawMessage{0: text(ab), 1: text(ba), 2: nil})
+func TestEncodeMarks(t *testing.T) {
+	want := []Mark{m("10.0.0.1:1", "10.0.0.2:2", stateEstablished, 1, 0, 2)}
+	packed, err := EncodeMarks(want)
 	must(t, err)
-	if d := cmp.Diff(map[job.PodIndex]json.RawMessage{0: text(ba), 1: text(ab), 2: text()}, got); d != "" {
-		t.Error(d)
+	if got, err := DecodeMarks(packed); err != nil || !cmp.Equal(got, want, cmp.AllowUnexported(Mark{})) {
+		t.Errorf("%v, %v", got, err)
 	}
-	objects, err := json.Marshal([]Mark{ab})
-	must(t, err)
-	for _, form := range []json.RawMessage{text(ab), objects} {
-		if back, err := DecodeMarks(form); err != nil || !json.Valid(form) || !cmp.Equal(back, []Mark{ab}, cmp.AllowUnexported(Mark{})) {
-			t.Errorf("%s: %v, %v", form, back, err)
-		}
-	}
-	var no *Refusal
-	if _, err := Match(map[job.PodIndex]json.RawMessage{0: text(ab)}); !errors.As(err, &no) {
-		t.Errorf("half a connection: %v", err)
-	}
-	if _, err := Match(map[job.PodIndex]json.RawMessage{0: json.RawMessage("7")}); err == nil || errors.As(err, &no) {
-		t.Errorf("no marks: %v", err)
+	if _, err := DecodeMarks(packed[:len(packed)-1]); err == nil {
+		t.Error("marks that were cut short are accepted")
 	}
 }
 

@@ -82,13 +82,10 @@ type promotion struct {
 	guardKey uint64 // of a Hosted pod, in place of guard and link: its key in the guardSet
 }
 
-// Over returns Streams that can promote connections.
+// Over returns Streams that can promote the connections held by at least one process that only accepts; nil accepts all.
 //
 // Expected errors: kernel errors with EMFILE.
-func (s *Streams) Over(hosts Hosts) (*Streams, error) { return s.OverOnly(hosts, nil) }
-
-// OverOnly is Over for the connections held by at least one process that only accepts; nil accepts all.
-func (s *Streams) OverOnly(hosts Hosts, only func(pid int) bool) (*Streams, error) {
+func (s *Streams) Over(hosts Hosts, only func(pid int) bool) (*Streams, error) {
 	snd, err := permitted(s.sys, s.netns, unix.AF_INET, unix.SO_SNDBUF, roomMost)
 	rcv, rcvErr := permitted(s.sys, s.netns, unix.AF_INET, unix.SO_RCVBUF, maxQueue)
 	if err := errors.Join(err, rcvErr); err != nil {

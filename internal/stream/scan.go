@@ -408,16 +408,6 @@ func (e *end) named(op string, err error) error {
 	return fmt.Errorf("stream: %s %s: %w", op, e.name(), err)
 }
 
-// Slots lists which descriptors are sockets of the set.
-func (set *Set) Slots() []Slot {
-	slots := slices.Clone(set.slots)
-	for i, s := range slots {
-		info, err := procfs.ReadFDInfo(s.PID, s.FD)
-		slots[i].CloExec = err == nil && info.Flags&unix.O_CLOEXEC != 0
-	}
-	return slots
-}
-
 // At returns the identity of the socket behind a descriptor of a process.
 func (set *Set) At(pid, fd int) (cookie uint64, ok bool) {
 	cookie, ok = set.bySlot[[2]int{pid, fd}]

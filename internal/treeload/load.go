@@ -44,9 +44,6 @@ type Part struct {
 const commonMin = 32
 
 // Pack makes the payload out of asks, of which there is at least one.
-func Pack(asks []nodeapi.Ask) (json.RawMessage, error) { return new(Packer).Pack(asks) }
-
-// Pack is the function Pack.
 func (k *Packer) Pack(asks []nodeapi.Ask) (json.RawMessage, error) {
 	l, err := k.loadOf(asks)
 	if err != nil {

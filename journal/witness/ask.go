@@ -109,7 +109,7 @@ func follow(ctx context.Context, to Asker, op Op) (stop func()) {
 	following.Go(func() {
 		for range wait.Ticks(ctx, followEvery) {
 			a, err := Ask(ctx, to, Order{Op: Progress})
-			if err != nil { // the order fails too, or the init is of an earlier release
+			if err != nil { // the order fails too
 				return
 			}
 			if before := last.Swap(&a); before != nil && before.Progress != a.Progress {

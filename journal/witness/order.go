@@ -75,8 +75,7 @@ type Order struct {
 	// Detached, for Open, says that no Plan will come. Then all files that may grow large get watched numbers at once.
 	Detached bool `json:"detached,omitempty"`
 
-	// Known, for Loss, delays the answer until a loss supersedes it, by some seconds at most. Earlier releases
-	// answer at once.
+	// Known, for Loss, delays the answer until a loss supersedes it, by some seconds at most.
 	Known *job.JournalLoss `json:"known,omitempty"`
 
 	Listeners map[int]int `json:"listeners,omitempty"` // Take: descriptors by pid

@@ -398,7 +398,7 @@ func (a *API) events(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 		if q.Get("follow") != "1" {
-			_ = enc.Encode(lastEventLine(after)) // the client may be gone
+			_ = enc.Encode(control.StreamEnd{End: true}) // the client may be gone
 			return
 		}
 		flush()

@@ -68,7 +68,7 @@ func (a *API) output(w http.ResponseWriter, r *http.Request) {
 	for range frames { // the client is gone; discard frames so that the readers can end
 	}
 	if <-ends == nil { // else the stream ends without a StreamEnd: it was cut
-		_ = enc.Encode(lastOutputLine(readers)) // the client may be gone
+		_ = enc.Encode(endOf(readers)) // the client may be gone
 	}
 }
 

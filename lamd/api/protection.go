@@ -14,8 +14,7 @@ import (
 )
 
 // protection answers once the job's protection differs from what the caller knows, or after
-// control.ProtectionRound. A client of an older version does not send unfit, silent, shared,
-// outside, every, stay, stranded, warnings, loss or yields, so changes of these fields do not count for it.
+// control.ProtectionRound. Apart from known, a field counts only if the caller has sent its parameter.
 func (a *API) protection(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	over := time.After(control.ProtectionRound)

@@ -19,20 +19,18 @@ func answerToOwner(a *API, line string) (int, string) {
 	return got.Code, body[strings.LastIndexByte(body, '\n')+1:]
 }
 
-func TestStreamEndIsAnItemWithoutEffect(t *testing.T) {
+func TestStreamEnd(t *testing.T) {
 	const output = "GET /v1/jobs/7/output"
 	for name, c := range map[string]struct {
 		state         job.State
 		node          job.NodeID
 		request, want string
 	}{
-		"all output":    {job.Done, "n1", output, `{"end":true,"rank":0,"fd":1,"offset":11,"data":"","eof":true}`},
-		"failed job":    {job.Failed, "n9", output + "?from=0.1:4", `{"end":true,"rank":0,"fd":1,"offset":4,"data":""}`},
-		"lost output":   {job.Done, "n9", output, `{"end":true,"lost":"node n9, which had the output of ranks [0], does not have it any more"}`},
-		"all events":    {job.Done, "n1", "GET /v1/events", `{"end":true,"seq":5}`},
-		"events of job": {job.Done, "n1", "GET /v1/events?job=7", `{"end":true,"seq":4}`},
-		"no new events": {job.Done, "n1", "GET /v1/events?after=9", `{"end":true,"seq":9}`},
-		"no events":     {job.Done, "n1", "GET /v1/events?job=8", `{"end":true}`},
+		"all output":  {job.Done, "n1", output, `{"end":true}`},
+		"failed job":  {job.Failed, "n9", output + "?from=0.1:4", `{"end":true}`},
+		"lost output": {job.Done, "n9", output, `{"end":true,"lost":"node n9, which had the output of ranks [0], does not have it any more"}`},
+		"all events":  {job.Done, "n1", "GET /v1/events", `{"end":true}`},
+		"no events":   {job.Done, "n1", "GET /v1/events?job=8", `{"end":true}`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld()

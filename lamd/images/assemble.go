@@ -9,15 +9,15 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/rs/zerolog"
+
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/internal/keylock"
-	"github.com/lampause/lampause/lamd/lull"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
-	"github.com/rs/zerolog"
 )
 
 const (
@@ -37,8 +37,6 @@ type Stores struct {
 	Apply func(context.Context, scheduler.Command) error
 	Term  func() (uint64, bool)
 	News  func(after uint64) <-chan struct{} // closed once the state is newer than that index; nil: Beat polls
-	// Deprecated: It has no effect. Set News.
-	Lull *lull.Lull
 	// KeepSuperseded says that the older epoch of a shared directory stays when room is short. A batch job cannot
 	// resume from the newer one before it has stored its own records.
 	KeepSuperseded bool

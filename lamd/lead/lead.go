@@ -17,7 +17,6 @@ import (
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/lull"
 	"github.com/lampause/lampause/lamd/nodeapi"
 	"github.com/lampause/lampause/scheduler"
 	"github.com/lampause/lampause/scheduler/conduct"
@@ -62,9 +61,7 @@ type Config struct {
 	Stuck     func(job.NodeID, bool)                 // told whether a node can write its log; may be nil
 	May       func(job.ID) bool                      // whether other clusters leave a job to this one; may be nil
 	Began     func()                                 // called once this node works as the leader; may be nil
-	// Deprecated: It has no effect, as a leader without jobs expects no request.
-	Lull *lull.Lull
-	Log  zerolog.Logger
+	Log       zerolog.Logger
 }
 
 // Lead is what this node does as the leader. It is safe for concurrent use.

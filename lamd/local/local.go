@@ -131,9 +131,9 @@ func refuse(exit int, format string, args ...any) error {
 	return refuseAs(apierror.Refused, exit, format, args...)
 }
 
-// refuseAs returns an error with the given code and exit status, and a *Refused as its cause.
+// refuseAs returns an error with the given code and exit status.
 func refuseAs(code apierror.Code, exit int, format string, args ...any) error {
-	return apierror.New(code, "%w", &Refused{Exit: exit, Err: fmt.Errorf(format, args...)}).WithExit(exit)
+	return apierror.New(code, format, args...).WithExit(exit)
 }
 
 // ErrNoCluster says that no local cluster runs in a runtime directory.

@@ -228,7 +228,7 @@ func TestReleaseState(t *testing.T) {
 				t.Fatal(err)
 			}
 			if tc.images {
-				if err := os.MkdirAll(filepath.Join(d.JobState("n1", 1), "3", "pod0"), 0o700); err != nil {
+				if err := os.MkdirAll(filepath.Join(d.NodeState("n1"), "jobs", "1", "3", "pod0"), 0o700); err != nil {
 					t.Fatal(err)
 				}
 			}

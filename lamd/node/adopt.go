@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodeapi"
@@ -19,7 +21,7 @@ import (
 // anybody can ask for them: each is in the manager from now on, and busy until
 // meet is called for it, once. Whether its supervisor lives is not known yet.
 //
-// Expected errors: statefile.ErrNewer or errProtocol, and no pod was touched; those of the file system.
+// Expected errors: statefile.ErrNewer or errOtherBuild, and no pod was touched; those of the file system.
 func (m *pods) claim(ctx context.Context) ([]claimed, error) {
 	entries, err := os.ReadDir(m.dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -39,19 +41,41 @@ func (m *pods) claim(ctx context.Context) ([]claimed, error) {
 		if errors.Is(serr, statefile.ErrNewer) {
 			return out, fmt.Errorf("adopt pods: %w", serr)
 		}
+		if serr == nil {
+			if err := refuseOtherBuild(ctx, dir, spec.Build); err != nil {
+				return out, fmt.Errorf("adopt pod %v: %w", id, err)
+			}
+		}
 		unlock, err := m.busy.Lock(ctx, id)
 		if err != nil {
 			return out, fmt.Errorf("adopt pods: %w", err)
 		}
-		p := m.open(id, dir, spec.PodSpec)
+		p := m.open(id, dir, spec)
 		if serr != nil {
 			m.log.Warn().Err(serr).Uint64("job", uint64(id.Job)).Msg("directory of a pod without a specification")
 		} else if !spec.Standby {
 			m.put(p)
 		}
-		out = append(out, claimed{pod: p, unlock: unlock, unnamed: serr != nil || spec.Standby, older: spec.Version < podapi.SpecVersion})
+		out = append(out, claimed{pod: p, unlock: unlock, unnamed: serr != nil || spec.Standby})
 	}
-	return out, checkProtocols(ctx, out)
+	return out, nil
+}
+
+var errOtherBuild = errors.New("it runs under another build of lampause")
+
+// refuseOtherBuild keeps the daemon from starting above a living pod that it cannot drive, as meet would end that pod.
+func refuseOtherBuild(ctx context.Context, dir, build string) error {
+	own := version.Build().String()
+	if build == own {
+		return nil
+	}
+	conn, err := dialPod(ctx, dir) // a supervisor that is stopped accepts, too
+	if err != nil {
+		return ctx.Err()
+	}
+	_ = conn.Close() // nothing was sent
+	return fmt.Errorf("%w (%s; this is %s), and is left as it is: put back the lamd that started it, "+
+		"or end the cluster with `lam halt` and boot it again", errOtherBuild, cmp.Or(build, "release 0.5 or earlier"), own)
 }
 
 // claimed is a pod that claim found.
@@ -59,7 +83,6 @@ type claimed struct {
 	pod     *localPod
 	unlock  func()
 	unnamed bool // its incarnation is not known, or it is on standby: it is only ended
-	older   bool // a release with an older protocol version started it
 }
 
 // meet adopts a claimed pod if its supervisor answers. If not, whatever is
@@ -89,16 +112,10 @@ func (m *pods) meet(ctx context.Context, c claimed) (gone bool, err error) {
 	return !c.unnamed, nil
 }
 
-// storedSpec is the content of specFile.
-type storedSpec struct {
-	podapi.PodSpec
-	Version int `json:"version"`
-}
-
 // readSpec reads what writePodDir wrote, from a file that only this daemon's user can
 // have written.
-func readSpec(dir string) (storedSpec, error) {
-	var spec storedSpec
+func readSpec(dir string) (podapi.PodSpec, error) {
+	var spec podapi.PodSpec
 	path := filepath.Join(dir, specFile)
 	if owner, err := ownerOf(dir); err != nil {
 		return spec, err
@@ -118,5 +135,5 @@ func (p *localPod) greet(ctx context.Context) error {
 		return err
 	}
 	p.met(st)
-	return p.checkProtocol(ctx, st)
+	return nil
 }

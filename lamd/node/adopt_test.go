@@ -8,8 +8,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
@@ -103,16 +105,23 @@ func TestAdoptDeadPod(t *testing.T) {
 	}
 }
 
-// A supervisor of another version is ended before anybody hears that its pod
-// is gone: its replacement may be released on that word.
-func TestAdoptEndsPodOfAnotherProtocol(t *testing.T) {
-	m, s := testPods(t)
-	f := startOne(t, m, s, specOf(7, 1))
-	f.mu.Lock()
-	f.version++
-	f.mu.Unlock()
-	if gone := adoptAll(t, restarted(t, m)); len(gone) != 1 || f.alive() {
-		t.Fatalf("gone %v, alive %v", gone, f.alive())
+// A pod of another build is left alone while it lives, and swept once it has ended.
+func TestAdoptRefusesPodOfAnotherBuild(t *testing.T) {
+	for build, named := range map[string]string{"lampause v9": "lampause v9", "": "release 0.5 or earlier"} {
+		m, s := testPods(t)
+		f := startOne(t, m, s, specOf(7, 1))
+		spec, err := readSpec(f.dir)
+		formattest.Must(t, err)
+		spec.Build = build
+		formattest.Must(t, specFormat.Save(filepath.Join(f.dir, specFile), spec))
+		_, err = restarted(t, m).claim(lamdtest.Context(t))
+		if !errors.Is(err, errOtherBuild) || !strings.Contains(err.Error(), named) || !strings.Contains(err.Error(), "lam halt") || !f.alive() {
+			t.Fatalf("%v, alive %v", err, f.alive())
+		}
+		f.die()
+		if gone := adoptAll(t, restarted(t, m)); len(gone) != 1 {
+			t.Errorf("gone: %v", gone)
+		}
 	}
 }
 

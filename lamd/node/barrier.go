@@ -98,6 +98,5 @@ func (m *pods) specOf(id job.PodID) (podapi.PodSpec, error) {
 	if p, ok := m.get(id); ok && idOf(p.spec) == id {
 		return p.spec, nil
 	}
-	stored, err := readSpec(m.podDir(id))
-	return stored.PodSpec, err
+	return readSpec(m.podDir(id))
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
@@ -38,7 +40,6 @@ type fakePod struct {
 	unsettled atomic.Int32 // how often POST /v1/settle is still refused
 
 	mu      sync.Mutex
-	version int
 	deaf    bool // POST /v1/kill is not answered
 	links   []string
 	signals []podapi.Signal
@@ -67,7 +68,7 @@ func (s *fakeStarter) Start(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	f := &fakePod{t: s.t, dir: dir, version: podapi.Version, ended: make(chan struct{})}
+	f := &fakePod{t: s.t, dir: dir, ended: make(chan struct{})}
 	if err := json.Unmarshal(b, &f.spec); err != nil {
 		return err
 	}
@@ -137,7 +138,7 @@ func (f *fakePod) routes() http.Handler {
 		}
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		nodeapi.WriteJSON(w, podapi.Status{Version: f.version, Header: f.spec.Header, SupervisorPID: f.proc.Process.Pid})
+		nodeapi.WriteJSON(w, podapi.Status{Header: f.spec.Header, SupervisorPID: f.proc.Process.Pid})
 	})
 	mux.HandleFunc("POST "+podapi.PathLink, take(f, func(l podapi.Link) { f.links = append(f.links, l.Name) }))
 	mux.HandleFunc("POST "+podapi.PathSignal, take(f, func(s podapi.Signal) { f.signals = append(f.signals, s) }))
@@ -146,7 +147,8 @@ func (f *fakePod) routes() http.Handler {
 			f.onLease(w, r)
 			return
 		}
-		take(f, func(l podapi.Lease) { f.leases = append(f.leases, l) })(w, r)
+		take(f, func(l podapi.Lease) { f.leases = append(f.leases, l) })(httptest.NewRecorder(), r)
+		nodeapi.WriteJSON(w, []meter.Reading{})
 	})
 	mux.HandleFunc("POST "+podapi.PathFinal, func(w http.ResponseWriter, _ *http.Request) {
 		f.mu.Lock()

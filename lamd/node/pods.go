@@ -21,6 +21,7 @@ import (
 
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/meter"
 	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/internal/progress"
@@ -269,11 +270,17 @@ func writePodDir(dir string, spec podapi.PodSpec) error {
 		return err
 	}
 	if int(spec.Spec.UID) != os.Geteuid() { // the directory will be the job's owner's
-		if err := specFormat.Save(ownSpec(dir), spec); err != nil {
+		if err := saveSpec(ownSpec(dir), spec); err != nil {
 			return err
 		}
 	}
-	return specFormat.Save(filepath.Join(dir, specFile), spec)
+	return saveSpec(filepath.Join(dir, specFile), spec)
+}
+
+// saveSpec stores a specification with the name of this build.
+func saveSpec(path string, spec podapi.PodSpec) error {
+	spec.Build = version.Build().String()
+	return specFormat.Save(path, spec)
 }
 
 // ownSpec is where the daemon keeps the specification of another user's pod for itself.
@@ -354,7 +361,7 @@ func (p *localPod) awaitStatus(ctx context.Context) (podapi.Status, error) {
 		var st podapi.Status
 		err := p.call(ctx, http.MethodGet, podapi.PathStatus, nil, &st)
 		if err == nil {
-			return st, p.checkProtocol(ctx, st)
+			return st, nil
 		}
 		if !wait.Sleep(ctx, pollPod) {
 			return st, fmt.Errorf("supervisor did not answer (see %s): %w", filepath.Join(p.dir, "pod.log"), err)

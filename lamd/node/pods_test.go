@@ -7,12 +7,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 
 	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/lamd/lamdtest"
 )
 
@@ -154,18 +152,6 @@ func TestKillOfASupervisorThatDoesNotAnswer(t *testing.T) {
 	}
 	if f.alive() {
 		t.Error("the pod lives")
-	}
-}
-
-func TestSupervisorOfAnotherProtocol(t *testing.T) {
-	m, s := testPods(t)
-	s.hook = func(f *fakePod) { f.version = podapi.Version + 1 }
-	err := m.start(lamdtest.Context(t), specOf(7, 1))
-	if err == nil || !strings.Contains(err.Error(), "protocol") {
-		t.Fatalf("got %v", err)
-	}
-	if s.pods()[0].alive() || len(m.list()) != 0 {
-		t.Error("it was left running")
 	}
 }
 

@@ -62,8 +62,8 @@ func (p *localPod) renew(ctx context.Context, l podapi.Lease) error {
 		return fmt.Errorf("pod %v: %w", p.id, err)
 	}
 	var all []meter.Reading
-	if json.Unmarshal(text, &all) != nil { // earlier releases answer nothing while they have nothing to tell
-		all = nil
+	if err := json.Unmarshal(text, &all); err != nil {
+		return fmt.Errorf("pod %v: %w", p.id, err)
 	}
 	all = slices.DeleteFunc(all, func(r meter.Reading) bool { return !r.Valid() })
 	for i := range all {

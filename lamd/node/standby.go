@@ -119,7 +119,7 @@ func (m *pods) call(ctx context.Context, spec podapi.PodSpec) (bool, error) {
 		path = ownSpec(s.dir)
 	}
 	p := m.open(s.id, s.dir, spec)
-	err := specFormat.Save(path, spec)
+	err := saveSpec(path, spec)
 	if err == nil {
 		err = m.connect(ctx, p, podapi.Link{Header: &spec.Header, Book: spec.Book})
 	}

@@ -19,10 +19,11 @@ func TestSpecVersions(t *testing.T) {
 	dir := m.podDir(podOf(7))
 	path := filepath.Join(dir, specFile)
 	written, err := readSpec(dir)
-	if err != nil || written.Version != podapi.Version || written.Incarnation != 4 {
-		t.Fatalf("got %+v, %v; want incarnation 4 and the version of the protocol", written, err)
-	}
-	formattest.Must(t, statefile.ReplaceJSON(path, storedSpec{written.PodSpec, 1}))
+	formattest.Must(t, err)
+	formattest.Must(t, statefile.ReplaceJSON(path, struct {
+		podapi.PodSpec
+		Version int `json:"version"`
+	}{written, 1}))
 	formattest.Versions(t, path, "version", job.Incarnation(4), func() (job.Incarnation, error) {
 		spec, err := readSpec(dir)
 		return spec.Incarnation, err

@@ -16,11 +16,6 @@ import (
 type Exchange struct {
 	Name  string `json:"name"`  // unique in the cluster
 	Reply []byte `json:"reply"` // a podapi.BarrierReply, compressed: the addresses of ranks differ in few bytes
-
-	// Puts are those of the reply, uncompressed.
-	//
-	// Deprecated: Use NewExchange.
-	Puts json.RawMessage `json:"puts,omitempty"`
 }
 
 // NewExchange returns the exchange that carries a reply.
@@ -35,9 +30,6 @@ func NewExchange(name string, r podapi.BarrierReply) (Exchange, error) {
 
 // WriteReply writes the reply as JSON.
 func (x *Exchange) WriteReply(w io.Writer) error {
-	if x.Reply == nil {
-		return json.NewEncoder(w).Encode(map[string]json.RawMessage{"puts": x.Puts})
-	}
 	_, err := io.Copy(w, flate.NewReader(bytes.NewReader(x.Reply))) //nolint:gosec // it comes from the leader
 	return err
 }

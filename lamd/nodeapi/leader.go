@@ -42,11 +42,6 @@ var ErrNotLeading = apierror.New(apierror.Unavailable, "this daemon does not lea
 // without power and never answer.
 var errLeaderChanged = errors.New("another node leads now")
 
-// WhileLeader is [Leader.While] for a caller that is not told of changes.
-func WhileLeader(ctx context.Context, leader func() (job.NodeID, bool), id job.NodeID) (context.Context, context.CancelFunc) {
-	return new(Leader).While(ctx, leader, id)
-}
-
 // While returns a context that ends when leader names a node other than id. It checks after each call of
 // Changed, and with each renewal of the leases for changes that only time brings. The caller calls cancel.
 func (l *Leader) While(ctx context.Context, leader func() (job.NodeID, bool), id job.NodeID) (context.Context, context.CancelFunc) {

@@ -1,13 +1,10 @@
 package nodeapi
 
 import (
-	"context"
 	"fmt"
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/lampause/lampause/internal/wait"
 )
 
 // Lease terms (docs/ARCHITECTURE.md, Fencing). The margin is for clocks that drift, which is
@@ -32,6 +29,3 @@ func BootTime() (int64, error) {
 	}
 	return ts.Nano(), nil
 }
-
-// Pause waits for d or the end of ctx.
-func Pause(ctx context.Context, d time.Duration) { wait.Sleep(ctx, d) }

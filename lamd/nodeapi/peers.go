@@ -39,7 +39,7 @@ const (
 	PodGoneMax = 10 * time.Second      // from the kill of a pod to its last process gone
 	KillMax    = PodUpMax + PodGoneMax // a start under way is waited for
 
-	MaxBody = 64 << 20 // JSON bodies: PMI exchanges, socket marks of older pods
+	MaxBody = 64 << 20 // JSON bodies: PMI exchanges, socket marks
 )
 
 // ErrUnknownNode says that a node's address is not known (yet).
@@ -290,13 +290,8 @@ func PostPhase(ctx context.Context, c *http.Client, url string, in podapi.PhaseR
 	if out.Exit == job.ExitConflict { // the only status that a pod decides
 		no.Exit = out.Exit
 	}
-	switch {
-	case resp.StatusCode == http.StatusOK:
+	if resp.StatusCode == http.StatusOK {
 		return &out.PhaseReply, nil
-	case no.Code == "" && out.Retry:
-		no.Code = apierror.NotNow
-	case no.Code == "":
-		no.Code = apierror.FromStatus(resp.StatusCode)
 	}
 	return &out.PhaseReply, no
 }

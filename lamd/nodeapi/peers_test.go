@@ -17,7 +17,7 @@ import (
 )
 
 // TestPhase: the code of a supervisor's answer to an op arrives as it was sent, whatever the
-// HTTP status says. Only an answer without one is classed by that.
+// HTTP status says.
 func TestPhase(t *testing.T) {
 	for name, c := range map[string]struct {
 		status int
@@ -25,14 +25,10 @@ func TestPhase(t *testing.T) {
 		reply  podapi.PhaseReply
 		want   apierror.Code
 	}{
-		"done":                {200, `{"bytes":5}`, podapi.PhaseReply{Bytes: 5}, ""},
-		"not now":             {409, `{"code":"not-now","error":"no"}`, podapi.PhaseReply{}, apierror.NotNow},
-		"out of order":        {409, `{"code":"refused","error":"no"}`, podapi.PhaseReply{}, apierror.Refused},
-		"ranks are lost":      {422, `{"code":"impossible","error":"no","lost_ranks":[1]}`, podapi.PhaseReply{LostRanks: []job.Rank{1}}, apierror.Impossible},
-		"of a later release":  {503, `{"code":"moon-phase","error":"no","retry":true}`, podapi.PhaseReply{}, "moon-phase"},
-		"older: out of order": {409, `{"error":"no"}`, podapi.PhaseReply{}, apierror.Stale},
-		"older: not now":      {422, `{"error":"no","retry":true}`, podapi.PhaseReply{}, apierror.NotNow},
-		"older: ends":         {503, `{"error":"no"}`, podapi.PhaseReply{}, apierror.Unavailable},
+		"done":           {200, `{"bytes":5}`, podapi.PhaseReply{Bytes: 5}, ""},
+		"not now":        {409, `{"code":"not-now","error":"no"}`, podapi.PhaseReply{}, apierror.NotNow},
+		"out of order":   {409, `{"code":"refused","error":"no"}`, podapi.PhaseReply{}, apierror.Refused},
+		"ranks are lost": {422, `{"code":"impossible","error":"no","lost_ranks":[1]}`, podapi.PhaseReply{LostRanks: []job.Rank{1}}, apierror.Impossible},
 	} {
 		mux := http.NewServeMux()
 		mux.HandleFunc("POST /v1/pods/7.3/v1/phase", func(w http.ResponseWriter, _ *http.Request) {

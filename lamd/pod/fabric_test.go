@@ -63,7 +63,7 @@ func TestFabricInACommandThatEnds(t *testing.T) {
 				h.command("touch", gate)
 				h.pods[0].waitOutput(0, "ended")
 			}
-			if _, err := h.each(h.all(), func(*testPod) podapi.PhaseRequest { return podapi.PhaseRequest{Op: op, Epoch: 1, Peers: []byte("[]")} }); err != nil {
+			if _, err := h.each(h.all(), func(*testPod) podapi.PhaseRequest { return podapi.PhaseRequest{Op: op, Epoch: 1} }); err != nil {
 				t.Fatal(err)
 			}
 		}

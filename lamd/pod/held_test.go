@@ -144,7 +144,7 @@ func TestNoFileGoesBackWithoutALease(t *testing.T) {
 			}
 			p.wantEvent(record.LeaseFrozen)
 			time.Sleep(nodeapi.LeaseMargin) // now a leader may count on it
-			_, err := p.phase(podapi.PhaseRequest{Op: op, Epoch: h.epoch, Lost: lost, Book: h.book, Placement: h.layout})
+			_, err := p.phase(podapi.PhaseRequest{Op: op, Epoch: h.epoch, Lost: lost, Book: h.book})
 			if got, _ := os.ReadFile(log); string(got) != later || err == nil || !strings.Contains(err.Error(), "lease") {
 				t.Fatalf("%s: the file has %q; %v", op, got, err)
 			}

@@ -153,7 +153,6 @@ func (s *supervisor) postPhase(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	no := podapi.PhaseFailure{PhaseReply: reply, Error: *apierror.Of(err)}
-	no.Retry = no.Code == apierror.NotNow
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(no.Code.Status())
 	_ = json.NewEncoder(w).Encode(no) // as answerJSON
@@ -302,7 +301,7 @@ func (s *supervisor) status() podapi.Status {
 	now := s.phases.Look()
 	inMPI := s.mpi.Phases()
 	st := podapi.Status{
-		Version: podapi.Version, Pod: s.spec.Placement.Pod, Node: s.spec.Node,
+		Pod: s.spec.Placement.Pod, Node: s.spec.Node,
 		Epoch: now.Seen, SupervisorPID: unix.Getpid(), StdinOffset: s.stdio.InputOffset(), Progress: progress.Count(),
 	}
 	st.InitPID, st.Header = s.procs.InitPID(), s.currentHeader()

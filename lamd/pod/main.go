@@ -20,13 +20,6 @@ import (
 	"github.com/lampause/lampause/lamd/pod/launch"
 )
 
-// Commands are the first arguments with which a program must call Main.
-//
-// Deprecated: lampause no longer uses it.
-func Commands() []string {
-	return []string{"pod", "podinit", frames.Command, gate.Command, trial.Command}
-}
-
 // Main runs one of the internal commands `pod DIR`, `podinit`, `switch`, `gate`, `unmapped` and `trial` with
 // the program's arguments (without its name) and returns the exit code. A program
 // that uses a Starter dispatches to it before it does anything else: `podinit`

@@ -18,6 +18,9 @@ import (
 
 	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/engine/trial"
+	"github.com/lampause/lampause/lamd/frames"
+	"github.com/lampause/lampause/lamd/gate"
 )
 
 // insideEnv marks a test process that is pid 1 of a test cluster.
@@ -26,7 +29,7 @@ const insideEnv = "LAM_POD_TEST_INSIDE"
 // The test binary plays lamd's part, too: supervisors and pod-inits are it. It
 // runs cluster tests again inside namespaces of their own, see inCluster.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && slices.Contains(Commands(), os.Args[1]) {
+	if len(os.Args) > 1 && slices.Contains([]string{"pod", "podinit", frames.Command, gate.Command, trial.Command}, os.Args[1]) {
 		os.Exit(Main(context.Background(), os.Args[1:], os.Stderr))
 	}
 	if os.Getenv(insideEnv) != "" {

@@ -129,7 +129,7 @@ func (s *supervisor) stopStill(ctx context.Context, q podapi.PhaseRequest) (poda
 	} else {
 		s.lifelines.Dismiss(q.Lost)
 	}
-	r.BookSum, r.Pairs = podapi.BookSum(s.link.Book(), q.Lost), true
+	r.BookSum = podapi.BookSum(s.link.Book(), q.Lost)
 	return r, s.stopWrites(ctx)
 }
 

@@ -67,7 +67,7 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	case podapi.OpStop:
 		r, err = s.stop(ctx, q)
 	case podapi.OpLoad:
-		s.engine.LoadContext(ctx, q.Epoch, s.procs.Launched)
+		s.engine.Load(ctx, q.Epoch, s.procs.Launched)
 	case podapi.OpInputs:
 		if err = s.procs.Launched(ctx); err == nil {
 			err = s.engine.CheckInputs(ctx, q.Epoch, q.OnConflict, s.procs.InitPID())
@@ -189,7 +189,6 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch, live bool) (podapi
 		return podapi.PhaseReply{}, errors.Join(fmt.Errorf("%w: %w", err, podapi.ErrRetry), s.engine.Abandon(context.WithoutCancel(ctx), e))
 	}
 	s.standStill()
-	r.Pairs = true
 	return r, nil
 }
 
@@ -344,7 +343,7 @@ func (s *supervisor) stop(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 		return r, err
 	}
 	r.LostRanks = append(r.LostRanks, s.endedSince()...)
-	r.BookSum, r.Pairs = podapi.BookSum(s.link.Book(), q.Lost), true
+	r.BookSum = podapi.BookSum(s.link.Book(), q.Lost)
 	return r, s.stopWrites(ctx)
 }
 

@@ -50,10 +50,7 @@ func (p *pairer) find(h podapi.Header) *stream.Pairing {
 
 // captureRecv carries out that op.
 func (p *pairer) captureRecv(ctx context.Context, e *engine.Engine, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
-	if !q.Pairs {
-		return e.CaptureRecv(ctx)
-	}
-	reply, pairing, err := e.CapturePairing(ctx)
+	reply, pairing, err := e.CaptureRecv(ctx)
 	if err == nil {
 		reply.Sum = pairing.Sum(pairing.Routes()...)
 		p.current.Store(&pairAttempt{pairing, q.Header})
@@ -65,9 +62,9 @@ func (p *pairer) captureRecv(ctx context.Context, e *engine.Engine, q podapi.Pha
 func (p *pairer) resume(ctx context.Context, e *engine.Engine, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	pairing := p.find(q.Header)
 	if pairing == nil {
-		return e.Resume(ctx, q.Peers, q.Promote)
+		return podapi.PhaseReply{}, fmt.Errorf("attempt %d has captured no connections to resume", q.Attempt)
 	}
-	return e.ResumePaired(ctx, pairing.Peers(), q.Promote)
+	return e.Resume(ctx, pairing.Peers(), q.Promote)
 }
 
 // pairAll carries out podapi.OpPair.

@@ -72,7 +72,7 @@ func (s *supervisor) checkImage(ctx context.Context, e job.Epoch, w *job.Written
 	if s.spec.Spec.InHostNetwork() {
 		hosted = s.spec.Spec.HostAddresses[s.spec.Placement.Pod]
 	}
-	err = engine.TrialAt(ctx, w.Dir, s.owner.UID, s.owner.GID, s.spec.Polled, hosted)
+	err = engine.Trial(ctx, w.Dir, s.owner.UID, s.owner.GID, s.spec.Polled, hosted)
 	s.log.Info().Err(err).Uint64("epoch", uint64(e)).Msg("trial restore")
 	if errors.Is(err, trial.ErrSkipped) {
 		w.Stay.Notes = append(slices.Clip(w.Stay.Notes), err.Error())

@@ -102,7 +102,7 @@ func (h *harness) tryCheckpoint(e job.Epoch) error {
 	}
 	for _, op := range ops {
 		var err error
-		replies, err = h.each(h.all(), func(*testPod) podapi.PhaseRequest { return podapi.PhaseRequest{Op: op, Epoch: e, Pairs: true} })
+		replies, err = h.each(h.all(), func(*testPod) podapi.PhaseRequest { return podapi.PhaseRequest{Op: op, Epoch: e} })
 		if err != nil {
 			return err
 		}
@@ -190,7 +190,7 @@ func (h *harness) putBack(node int, lost ...job.PodIndex) []*testPod {
 		h.meanwhile()
 	}
 	replies, err := h.each(all, func(p *testPod) podapi.PhaseRequest {
-		q := podapi.PhaseRequest{Op: podapi.OpRollback, Epoch: h.epoch, Lost: lost, Book: h.book, Placement: h.layout}
+		q := podapi.PhaseRequest{Op: podapi.OpRollback, Epoch: h.epoch, Lost: lost, Book: h.book}
 		if slices.Contains(lost, p.index) {
 			q.Op = podapi.OpRestore
 		}

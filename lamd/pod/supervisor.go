@@ -304,7 +304,7 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 		g.Go(func() error { return s.directory.Run(ctx) })
 	}
 	if len(s.scriptOutputs()) > 0 {
-		g.Go(func() error { return s.stdio.ServeFlushesAt(ctx, stdio.FlushSocket+s.suffix) })
+		g.Go(func() error { return s.stdio.ServeFlushes(ctx, stdio.FlushSocket+s.suffix) })
 	}
 	if s.spec.LinkReady {
 		g.Go(func() error {

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
 	"github.com/lampause/lampause/lamd/lull"
@@ -89,7 +90,7 @@ func TestAsksWhenTheLeaderIsSilent(t *testing.T) {
 	running.Go(func() { _ = q.Run(ctx) }) // ends with ctx
 	lamdtest.Eventually(t, "the first", func() bool { id, _ := q.Leader(); return id == "n2" })
 	leader.Name("n3")
-	nodeapi.Pause(ctx, 2*askEvery)
+	wait.Sleep(ctx, 2*askEvery)
 	if id, _ := q.Leader(); id != "n2" {
 		t.Errorf("it has asked, and heard of %q", id)
 	}

@@ -33,7 +33,7 @@ func TestEqualBodiesAreEncodedOnce(t *testing.T) {
 	for i := range asks {
 		asks[i].Body = counted{strconv.Itoa(i / 20), &times}
 	}
-	payload, err := treeload.Pack(asks)
+	payload, err := new(treeload.Packer).Pack(asks)
 	if err != nil || times != 2 {
 		t.Fatalf("two bodies were encoded %d times: %v", times, err)
 	}
@@ -57,7 +57,7 @@ func TestCommonFieldsAreEncodedOnce(t *testing.T) {
 	for i := range asks {
 		asks[i].Body = body{i, book}
 	}
-	payload, err := treeload.Pack(asks)
+	payload, err := new(treeload.Packer).Pack(asks)
 	if err != nil || times != 1 {
 		t.Fatalf("encoded %d times: %v", times, err)
 	}

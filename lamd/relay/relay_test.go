@@ -352,17 +352,16 @@ func TestCommonPartsTravelOnce(t *testing.T) {
 	asks := freezes(20, time.Second)
 	want := make([]podapi.PhaseRequest, len(asks))
 	for i := range asks {
-		r := podapi.PhaseRequest{Op: podapi.OpFreeze, Lost: []job.PodIndex{3}, Peers: json.RawMessage(strconv.Itoa(i))}
+		r := podapi.PhaseRequest{Op: podapi.OpFreeze, Lost: []job.PodIndex{3}, Claim: strconv.Itoa(i)}
 		for p := range 20 {
 			r.Book = append(r.Book, job.PodAddress{Pod: job.PodIndex(p), MAC: "02:00:00:00:00:01"})
-			r.Placement = append(r.Placement, job.PodPlacement{Pod: job.PodIndex(p), Ranks: []job.Rank{job.Rank(p)}})
 		}
 		if i == 7 {
 			r.Book = r.Book[1:] // not as the others
 		}
 		want[i], asks[i].Body = r, r
 	}
-	payload, err := treeload.Pack(asks)
+	payload, err := new(treeload.Packer).Pack(asks)
 	if err != nil {
 		t.Fatal(err)
 	}

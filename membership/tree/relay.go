@@ -36,16 +36,6 @@ type Reply struct {
 	Missing []job.NodeID          `json:"missing,omitempty"`
 }
 
-// Complete reports whether every member was reached and none refused.
-func (r Reply) Complete() bool {
-	for _, a := range r.Answers {
-		if a.Error != "" {
-			return false
-		}
-	}
-	return len(r.Missing) == 0
-}
-
 // Sender carries messages between members; lamd's node API implements it.
 type Sender interface {
 	// Send delivers m to a member, waits until that member has handled it and

@@ -244,3 +244,13 @@ func simulate(t *testing.T, w *tabwriter.Writer, n, arity, dead int) {
 	}
 	fmt.Fprintf(w, "%d\t%s\t%d\t%d\t%d\t%.2f\t%d\t%d\t%d\t%d\t\n", n, name, dead, tr.Depth(), far, float64(hops)/float64(len(m.hops)), most, all, m.tries, n-dead-len(r.Answers))
 }
+
+// Complete reports whether every member was reached and none refused.
+func (r Reply) Complete() bool {
+	for _, a := range r.Answers {
+		if a.Error != "" {
+			return false
+		}
+	}
+	return len(r.Missing) == 0
+}

@@ -84,11 +84,6 @@ func New(v View, root job.NodeID, skip ...job.NodeID) (*Tree, bool) {
 	return t, t.live[0]
 }
 
-// Root returns the member from which t is seen.
-//
-// Deprecated: lampause no longer uses it.
-func (t *Tree) Root() job.NodeID { return t.nodes[0] }
-
 // Children lists the children of n, in the order of their numbers; nil for a leaf, a dead member or a
 // non-member.
 func (t *Tree) Children(n job.NodeID) []job.NodeID {
@@ -103,26 +98,6 @@ func (t *Tree) Children(n job.NodeID) []job.NodeID {
 		}
 	}
 	return out
-}
-
-// Parent returns the parent of n; false for the root, dead members and non-members.
-//
-// Deprecated: lampause no longer uses it.
-func (t *Tree) Parent(n job.NodeID) (job.NodeID, bool) {
-	path, _ := t.descend(n)
-	if len(path) < 2 {
-		return "", false
-	}
-	return path[len(path)-2], true
-}
-
-// Route lists the members that a message from the root to n passes, both included; nil for dead members and
-// non-members.
-//
-// Deprecated: lampause no longer uses it.
-func (t *Tree) Route(n job.NodeID) []job.NodeID {
-	path, _ := t.descend(n)
-	return path
 }
 
 // Depth is the number of hops to the farthest member.

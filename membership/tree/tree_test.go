@@ -80,15 +80,9 @@ func TestNoTree(t *testing.T) {
 	}
 	tr, _ := New(v, "n0")
 	for _, n := range []job.NodeID{"n2", "n9"} {
-		if tr.Route(n) != nil || tr.Children(n) != nil {
+		if tr.Children(n) != nil {
 			t.Errorf("%s is in the tree", n)
 		}
-		if _, ok := tr.Parent(n); ok {
-			t.Errorf("%s has a parent", n)
-		}
-	}
-	if _, ok := tr.Parent("n0"); ok {
-		t.Error("the root has a parent")
 	}
 }
 
@@ -126,12 +120,6 @@ func TestShape(t *testing.T) {
 				}
 				reached[k] = reached[at] + 1
 				deepest = max(deepest, reached[k])
-				if p, ok := tr.Parent(k); !ok || p != at {
-					t.Fatalf("parent of %s is %s, not %s", k, p, at)
-				}
-				if r := tr.Route(k); len(r) != reached[k]+1 || r[0] != root || r[len(r)-1] != k || r[len(r)-2] != at {
-					t.Fatalf("route to %s is %v", k, r)
-				}
 				queue = append(queue, k)
 			}
 		}

@@ -29,7 +29,7 @@ type checkpoint struct {
 	begun    time.Duration
 	stepped  time.Duration // when the op under way began
 	wrote    time.Duration
-	pairing  pairing
+	sum      uint64 // of podapi.PhaseReply.Sum; 0 if the ends of all connections match
 	images   map[job.PodIndex]*imageCopies
 	memory   int64 // of all pods
 	full     bool  // a node has no room for an image
@@ -204,10 +204,7 @@ func (c *conductor) freeze(r *checkpoint) {
 	leaving, _ := c.l.st.Departing(c.j)
 	c.locked = false
 	var most int64 // all pods wait as long as the largest may take
-	frozen := func(_ job.PodIndex, rep *podapi.PhaseReply) {
-		most = max(most, rep.Bytes)
-		r.pairing.noteFreeze(rep)
-	}
+	frozen := func(_ job.PodIndex, rep *podapi.PhaseReply) { most = max(most, rep.Bytes) }
 	c.step(r, podapi.OpFreeze, c.l.cfg.FreezeMax, nil, frozen, func() {
 		limit := c.l.cfg.FreezeMax + kernelTime(most)
 		keep := func(p job.PodIndex, q *podapi.PhaseRequest) {
@@ -215,8 +212,8 @@ func (c *conductor) freeze(r *checkpoint) {
 		}
 		locks := func(_ job.PodIndex, rep *podapi.PhaseReply) { c.locked = c.locked || rep.Locks }
 		c.step(r, podapi.OpCaptureSend, limit, keep, locks, func() {
-			c.step(r, podapi.OpCaptureRecv, limit, r.pairing.fillCapture, func(p job.PodIndex, rep *podapi.PhaseReply) {
-				r.pairing.noteCapture(p, rep)
+			c.step(r, podapi.OpCaptureRecv, limit, nil, func(p job.PodIndex, rep *podapi.PhaseReply) {
+				r.sum += rep.Sum
 				r.memory, r.sizes[p] = r.memory+rep.Bytes, rep.Bytes
 				if rep.Bytes > r.kept {
 					r.backing, r.kept = rep.Backing, rep.Bytes
@@ -228,21 +225,12 @@ func (c *conductor) freeze(r *checkpoint) {
 
 // resume ends the stall. No pod resumes before all are paired, as it may wait for a peer to settle bytes in flight.
 func (c *conductor) resume(r *checkpoint) {
-	if r.pairing.sum != 0 && r.phase != podapi.OpPair {
+	if r.sum != 0 && r.phase != podapi.OpPair {
 		c.step(r, podapi.OpPair, c.l.cfg.FreezeMax, nil, nil, func() { c.resume(r) })
 		return
 	}
-	peers, err := r.pairing.findPeers(c.l.cfg.Pair)
-	if err != nil {
-		x, ok := err.(interface{ Retry() bool }) //nolint:errorlint // what the pairing itself returns
-		c.failCheckpoint(r, err.Error(), ok && x.Retry())
-		return
-	}
 	if r.move != nil {
-		c.step(r, podapi.OpResume, c.l.cfg.FreezeMax, func(p job.PodIndex, q *podapi.PhaseRequest) {
-			q.Peers = peers[p]
-			c.stillFor(r, q)
-		}, nil, func() { c.sendLast(r) })
+		c.step(r, podapi.OpResume, c.l.cfg.FreezeMax, func(_ job.PodIndex, q *podapi.PhaseRequest) { c.stillFor(r, q) }, nil, func() { c.sendLast(r) })
 		return
 	}
 	last := c.suspend.lastWanted && slices.ContainsFunc(r.verbs, func(v Verb) bool { return v.Kind == VerbSave || v.Kind == VerbVacate })
@@ -250,9 +238,7 @@ func (c *conductor) resume(r *checkpoint) {
 		c.suspend.afterLast, c.suspend.now, c.suspend.ever = true, true, true
 	}
 	promote := !last && c.mayPromote()
-	fill := func(p job.PodIndex, q *podapi.PhaseRequest) {
-		q.Peers, q.Promote, q.Suspended = peers[p], promote, last
-	}
+	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Promote, q.Suspended = promote, last }
 	count := func(_ job.PodIndex, rep *podapi.PhaseReply) {
 		r.promoted, r.held = r.promoted+rep.Promoted, r.held || rep.Held
 	}
@@ -273,10 +259,11 @@ func (c *conductor) write(r *checkpoint) {
 	r.wrote, r.left = c.l.now, len(c.j.Pods)
 	r.onSpare = spareTakes(c.j.Pods, r.sizes)
 	r.meter = c.pace.startMeter(r)
-	ph := phase{op: podapi.OpWrite, limit: c.l.cfg.WriteMax, silent: job.ReadingMax(r.kept)}
-	c.prefetch(r, ph.limit+ph.silent)
-	if c.unproven() { // another process restores the image on trial
-		ph.limit, ph.silent = ph.limit+ph.silent, 0
+	ph := phase{op: podapi.OpWrite, limit: c.l.cfg.WriteMax}
+	whole := ph.limit + job.ReadingMax(r.kept)
+	c.prefetch(r, whole)
+	if c.unproven() { // another process restores the image on trial, which shows no progress
+		ph.limit = whole
 	}
 	if c.l.cfg.CommonDir {
 		room := &podapi.CommonRoom{Memory: r.memory, Last: c.suspend.afterLast}

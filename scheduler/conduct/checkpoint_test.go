@@ -1,15 +1,11 @@
 package conduct
 
 import (
-	"encoding/json"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/google/go-cmp/cmp"
 
 	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/podapi"
@@ -53,27 +49,19 @@ var stall = []podapi.Op{podapi.OpFreeze, podapi.OpCaptureSend, podapi.OpCaptureR
 // comes of it.
 func TestCheckpoint(t *testing.T) {
 	s := newStepped(t, 1, nil)
-	var paired map[job.PodIndex]json.RawMessage
-	s.l.cfg.Pair = func(m map[job.PodIndex]json.RawMessage) (map[job.PodIndex]json.RawMessage, error) {
-		paired = m
-		return map[job.PodIndex]json.RawMessage{0: m[1], 1: m[0]}, nil
-	}
 	s.checkpoint()
-	marks := func(text string, took float64) Done {
-		return Done{Reply: &podapi.PhaseReply{Marks: json.RawMessage(text), TimesMS: map[string]float64{"memory": took}}}
+	copied := func(took float64) Done {
+		return Done{Reply: &podapi.PhaseReply{TimesMS: map[string]float64{"memory": took}}}
 	}
 	s.until(s.now + 2*time.Millisecond)
 	s.answer(Done{}, bothOps[podapi.OpFreeze]...)
 	s.until(s.now + 3*time.Millisecond)
-	s.answer(marks("", 5), "capture-send 0")
-	s.answer(marks("", 4), "capture-send 1")
+	s.answer(copied(5), "capture-send 0")
+	s.answer(copied(4), "capture-send 1")
 	s.until(s.now + 4*time.Millisecond)
-	s.answer(marks("of 0", 0), "capture-recv 0")
-	s.answer(marks("of 1", 0), "capture-recv 1")
-	if d := cmp.Diff(map[job.PodIndex]json.RawMessage{0: json.RawMessage("of 0"), 1: json.RawMessage("of 1")}, paired); d != "" {
-		t.Error(d)
-	}
-	if q := s.find("resume 0").(Call).Request; q.Epoch != 2 || string(q.Peers) != "of 1" { //nolint:errcheck,forcetypeassert // by its name
+	s.answer(copied(0), "capture-recv 0")
+	s.answer(copied(0), "capture-recv 1")
+	if q := s.find("resume 0").(Call).Request; q.Epoch != 2 { //nolint:errcheck,forcetypeassert // by its name
 		t.Errorf("%+v", q)
 	}
 	s.until(s.now + time.Millisecond)
@@ -181,26 +169,6 @@ func TestCheckpointThatFails(t *testing.T) {
 			if got := s.epochsSaid(); got != "" {
 				t.Errorf("%s, %v: another checkpoint before all pods know: %s", op, kind, got)
 			}
-		}
-	}
-}
-
-type later bool
-
-func (l later) Error() string { return "no cut" }
-func (l later) Retry() bool   { return bool(l) }
-
-// TestMarksThatDoNotFit: the pairing says whether it is worth another try.
-func TestMarksThatDoNotFit(t *testing.T) {
-	for err, again := range map[error]bool{later(true): true, later(false): false, errors.New("odd"): false} {
-		s := newStepped(t, 1, nil)
-		s.l.cfg.Pair = func(map[job.PodIndex]json.RawMessage) (map[job.PodIndex]json.RawMessage, error) { return nil, err }
-		s.checkpoint()
-		for _, op := range stall[:3] {
-			s.answer(Done{}, bothOps[op]...)
-		}
-		if got := s.epochsSaid(); got != "begin, abandon: "+err.Error() || again != (len(s.answers()) == 0) {
-			t.Errorf("%v: %s, %+v", err, got, s.answers())
 		}
 	}
 }

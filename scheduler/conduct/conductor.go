@@ -282,7 +282,6 @@ type phase struct {
 	attempt uint64
 	epoch   job.Epoch
 	limit   time.Duration // of the time without progress
-	silent  time.Duration // on top of it, for supervisors that report none
 	again   bool          // a NotNow is repeated
 	live    bool          // see podapi.PhaseRequest
 	forever bool          // limit is for one try only
@@ -296,7 +295,7 @@ func (c *conductor) call(p phase, pod job.PodIndex, done func(Done)) *call {
 
 // callAt is call for the build of a pod on a given node.
 func (c *conductor) callAt(p phase, pod job.PodIndex, node job.NodeID, done func(Done)) *call {
-	req := podapi.PhaseRequest{Header: c.header(p.attempt), Op: p.op, Live: p.live, Epoch: p.epoch, DeadlineMS: (p.limit + p.silent + slack).Milliseconds()}
+	req := podapi.PhaseRequest{Header: c.header(p.attempt), Op: p.op, Live: p.live, Epoch: p.epoch, DeadlineMS: (p.limit + slack).Milliseconds()}
 	if p.fill != nil {
 		p.fill(pod, &req)
 	}
@@ -307,7 +306,7 @@ func (c *conductor) callAt(p phase, pod job.PodIndex, node job.NodeID, done func
 	if p.forever {
 		cl = c.l.request(p.scope, 0, p.limit, mk, done)
 	} else {
-		cl = c.l.follow(p.scope, c.headway.ofStep(diskWork{pod, node}, p.limit, p.silent), mk, done)
+		cl = c.l.follow(p.scope, c.headway.ofStep(diskWork{pod, node}, p.limit), mk, done)
 	}
 	cl.again = p.again
 	return cl

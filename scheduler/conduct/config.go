@@ -1,10 +1,8 @@
 package conduct
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,17 +11,9 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Pair finds for every pod the marks of the other ends of its connections, and
-// refuses a set of marks that is not a consistent cut (an end without its
-// other end, a connection being set up, sequence numbers that do not fit). The
-// conductor does not look into marks.
-type Pair func(marks map[job.PodIndex]json.RawMessage) (map[job.PodIndex]json.RawMessage, error)
-
 // Config holds the time limits of the conductor, and what it calls. Zero fields
 // get the defaults named here. The limits of starts, ops and copies count the time without progress.
 type Config struct {
-	Pair Pair // required for jobs with a pod that cannot pair by itself, such as one of release 2683f688
-
 	// SetDigest makes the digest of an epoch out of those of its pods' images;
 	// default: SHA-256 over the lines "POD DIGEST".
 	SetDigest func(map[job.PodIndex]string) string
@@ -71,9 +61,6 @@ type Config struct {
 	// CommonDir says that all nodes write their images to one shared file system, where replicas are hard links.
 	// To spare its server, jobs with an automatic interval get their periodic checkpoints from their clients.
 	CommonDir bool
-
-	// Deprecated: Set CkptRetry and CkptRetryMax. These fields are used only where those are zero.
-	RoundRetry, RoundRetryMax time.Duration
 }
 
 func (c Config) withDefaults() Config {
@@ -104,8 +91,8 @@ func (c Config) withDefaults() Config {
 		{&c.ProposeMax, 10 * time.Second},
 		{&c.KillMax, 15 * time.Second},
 		{&c.SealMax, 10 * time.Second},
-		{&c.CkptRetry, cmp.Or(c.RoundRetry, 500*time.Millisecond)},
-		{&c.CkptRetryMax, cmp.Or(c.RoundRetryMax, 30*time.Second)},
+		{&c.CkptRetry, 500 * time.Millisecond},
+		{&c.CkptRetryMax, 30 * time.Second},
 	} {
 		if *d.v == 0 {
 			*d.v = d.d

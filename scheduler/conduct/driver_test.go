@@ -1,7 +1,6 @@
 package conduct
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -24,7 +23,7 @@ func (w *world) elect() {
 				}
 			}
 			w.tail = nil
-			l := &wleader{w: w, node: n, term: w.term, core: NewLeader(Config{Pair: pairAll, Standby: w.standbys, Measure: w.measures, Await: w.await}, w.term, w.now), read: map[*wpod]int{}}
+			l := &wleader{w: w, node: n, term: w.term, core: NewLeader(Config{Standby: w.standbys, Measure: w.measures, Await: w.await}, w.term, w.now), read: map[*wpod]int{}}
 			w.leaders = append(w.leaders, l)
 			w.logf("%s leads in term %d", n.id, w.term)
 			l.step(Committed{State: w.st})
@@ -43,10 +42,6 @@ func (w *world) elect() {
 			w.elect()
 		}
 	})
-}
-
-func pairAll(m map[job.PodIndex]json.RawMessage) (map[job.PodIndex]json.RawMessage, error) {
-	return m, nil
 }
 
 // leader returns the one that can use the log, nil when there is none.

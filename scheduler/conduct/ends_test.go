@@ -33,7 +33,7 @@ type watched struct {
 // newWatched makes one; epochs is the number of committed ones.
 func newWatched(t *testing.T, epochs int, change func(*job.Spec)) *watched {
 	t.Helper()
-	w := &watched{t: t, l: NewLeader(Config{Pair: pairAll}, 1, 0), now: time.Second}
+	w := &watched{t: t, l: NewLeader(Config{}, 1, 0), now: time.Second}
 	for _, n := range []job.NodeID{"n1", "n2", "n3"} {
 		role := scheduler.Compute
 		if n == "n3" {
@@ -97,7 +97,7 @@ func (w *watched) tell(ev Event) {
 		case KillPod:
 			d = Done{Ref: a.Ref}
 		case Call:
-			d = Done{Ref: a.Ref, Reply: &podapi.PhaseReply{Written: &job.Written{Digest: "d"}, Pairs: a.Request.Op == podapi.OpStop}}
+			d = Done{Ref: a.Ref, Reply: &podapi.PhaseReply{Written: &job.Written{Digest: "d"}}}
 		case Copy:
 			d = Done{Ref: a.Ref}
 		case Seal:

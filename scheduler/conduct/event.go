@@ -128,7 +128,7 @@ type Advanced struct {
 	Node  job.NodeID
 }
 
-// Working is news of the work of a pod's supervisor on Node. Supervisors of earlier releases send none.
+// Working is news of the work of a pod's supervisor on Node.
 type Working struct {
 	Job     job.ID
 	Pod     job.PodIndex

@@ -127,7 +127,9 @@ func TestTimeForMuchMemory(t *testing.T) {
 	after(time.Minute, podapi.PhaseReply{}, "capture-send")
 	after(time.Minute, podapi.PhaseReply{Bytes: size}, "capture-recv")
 	after(0, podapi.PhaseReply{}, "resume")
-	after(30*time.Minute, podapi.PhaseReply{Written: &job.Written{Digest: "d", Files: map[string]job.File{"pages": {Size: size}}}}, "write")
+	s.works(30*time.Minute, working(1, "n2"))
+	s.open = s.open[len(s.open)-2:] // earlier tries have timed out
+	after(0, podapi.PhaseReply{Written: &job.Written{Digest: "d", Files: map[string]job.File{"pages": {Size: size}}}}, "write")
 	s.until(s.now + 30*time.Minute)
 	if copies := len(s.open); copies != 2 || s.job().Exposed() != "" {
 		t.Errorf("%d copies of 2 images; %s", copies, s.job().Exposed())

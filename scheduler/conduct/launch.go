@@ -31,7 +31,7 @@ func (c *conductor) launch() {
 func (c *conductor) startPod(p job.PodIndex, restore bool, limit time.Duration, done func(Done)) {
 	at := c.where(p)
 	spec := c.podSpec(p, restore)
-	c.l.follow(c.scope, c.headway.ofStep(diskWork{p, at.Node}, limit, 0), func(ref Ref, timeout time.Duration) Action {
+	c.l.follow(c.scope, c.headway.ofStep(diskWork{p, at.Node}, limit), func(ref Ref, timeout time.Duration) Action {
 		return StartPod{Ref: ref, Job: c.id, Pod: p, Node: at.Node, Spec: spec, Timeout: timeout}
 	}, func(d Done) {
 		if d.Failure == nil {

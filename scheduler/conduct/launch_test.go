@@ -17,7 +17,7 @@ func TestLaunchInWaves(t *testing.T) {
 		"many on one machine":  {crowd + 1, 1, crowdWave},
 		"many on their own":    {crowd + 1, crowd + 1, crowd + 1},
 	} {
-		s := &stepped{watched: &watched{t: t, l: NewLeader(Config{Pair: pairAll}, 1, 0), now: time.Second}}
+		s := &stepped{watched: &watched{t: t, l: NewLeader(Config{}, 1, 0), now: time.Second}}
 		s.refuse = s.later
 		for i := range c.pods {
 			s.log(scheduler.Command{Join: &scheduler.Join{
@@ -42,7 +42,7 @@ func TestLaunchInWaves(t *testing.T) {
 // A request that hangs keeps the next one waiting for turnMax at most, and the time limit of that one begins
 // with its turn.
 func TestATurnEnds(t *testing.T) {
-	l := NewLeader(Config{Pair: pairAll}, 1, 0)
+	l := NewLeader(Config{}, 1, 0)
 	l.Step(0, Committed{State: &scheduler.State{}})
 	l.atOnce = 2
 	s := &scope{}

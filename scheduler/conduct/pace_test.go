@@ -163,7 +163,7 @@ func TestPace(t *testing.T) {
 
 // TestLife: what was seen soon counts more than what is expected of nodes.
 func TestLife(t *testing.T) {
-	l := NewLeader(Config{Pair: pairAll}, 1, 0)
+	l := NewLeader(Config{}, 1, 0)
 	var st *scheduler.State
 	for i, n := range []job.NodeID{"n1", "n2", "n3", "n4"} {
 		st, _ = scheduler.Step(st, uint64(i+1), scheduler.Command{Join: &scheduler.Join{Node: n, Boot: 1, Slots: 1}})
@@ -198,7 +198,7 @@ func TestIntervalOutlastsALeader(t *testing.T) {
 		w.start(simSpec(8, every))
 		w.run(every+2*every/3, func() bool { return false })
 		j := w.st.Jobs[1]
-		l := NewLeader(Config{Pair: pairAll}, w.term+1, 0)
+		l := NewLeader(Config{}, w.term+1, 0)
 		l.Step(0, Committed{State: w.st})
 		u := Unsaved{Job: 1, Incarnation: j.Incarnation, Epoch: j.Newest().Epoch, For: 2 * every / 3}
 		c.wrong(&u)

@@ -1,7 +1,6 @@
 package conduct
 
 import (
-	"encoding/json"
 	"time"
 
 	"github.com/lampause/lampause/internal/apierror"
@@ -23,7 +22,7 @@ func conflict(text string) Done {
 	return Done{Failure: &apierror.Error{Code: apierror.Refused, Text: text}}
 }
 
-func fine() Done { return Done{Reply: &podapi.PhaseReply{Marks: json.RawMessage("[]")}} }
+func fine() Done { return Done{Reply: &podapi.PhaseReply{}} }
 
 // phase is what a supervisor does with an op: the contract of podapi as the
 // real one keeps it.
@@ -67,7 +66,9 @@ func (w *world) phase(p *wpod, q podapi.PhaseRequest) Done {
 func (p *wpod) answer(q podapi.PhaseRequest) Done {
 	d := fine()
 	d.Reply.Locks = q.Leaves && p.spec.Spec.HasHostConnections() // in some of the worlds
-	d.Reply.Pairs, d.Reply.Sum = p.spec.Spec.HasHostConnections(), uint64(q.Epoch%2)
+	if p.spec.Spec.HasHostConnections() {
+		d.Reply.Sum = uint64(q.Epoch % 2)
+	}
 	if q.Op == podapi.OpCaptureRecv {
 		d.Reply.Bytes = p.memory
 	}

@@ -14,7 +14,7 @@ import (
 // headway is what nodes have reported of their work for a job.
 type headway struct {
 	at      time.Duration            // of the last progress in the job's current step
-	awaited map[diskWork]string      // what each supervisor waits for; those of earlier releases are missing
+	awaited map[diskWork]string      // what each supervisor waits for
 	copies  map[diskWork]copyHeadway // the last progress of images on their way to nodes
 }
 
@@ -25,7 +25,7 @@ type copyHeadway struct {
 
 // follower tells a request how its work goes.
 type follower struct {
-	limit   func() time.Duration // of the time without progress
+	limit   time.Duration        // of the time without progress
 	moved   func() time.Duration // when progress was last made
 	awaited func() string        // what holds the work up
 }
@@ -48,16 +48,10 @@ func (h *headway) copied(now time.Duration, ev Advanced) {
 	h.copies[diskWork{ev.Pod, ev.Node}] = copyHeadway{ev.Epoch, now}
 }
 
-// ofStep follows work of a pod on a node. The progress of any pod counts, as they wait for each other. A
-// supervisor that reports none gets the time silent on top of limit.
-func (h *headway) ofStep(w diskWork, limit, silent time.Duration) *follower {
+// ofStep follows work of a pod on a node. The progress of any pod counts, as they wait for each other.
+func (h *headway) ofStep(w diskWork, limit time.Duration) *follower {
 	return &follower{
-		limit: func() time.Duration {
-			if _, reports := h.awaited[w]; reports {
-				return limit
-			}
-			return limit + silent
-		},
+		limit:   limit,
 		moved:   func() time.Duration { return h.at },
 		awaited: func() string { return cmp.Or(h.awaited[w], "an answer from its supervisor") },
 	}
@@ -66,7 +60,7 @@ func (h *headway) ofStep(w diskWork, limit, silent time.Duration) *follower {
 // ofCopy follows an image on its way to a node.
 func (h *headway) ofCopy(w diskWork, epoch job.Epoch, limit time.Duration) *follower {
 	return &follower{
-		limit: func() time.Duration { return limit },
+		limit: limit,
 		moved: func() time.Duration {
 			if last := h.copies[w]; last.epoch == epoch {
 				return last.at
@@ -79,12 +73,12 @@ func (h *headway) ofCopy(w diskWork, epoch job.Epoch, limit time.Duration) *foll
 
 // stalled words the failure of work that hangs.
 func (f *follower) stalled() string {
-	return (&progress.Stalled{For: f.limit(), Awaited: f.awaited()}).Error()
+	return (&progress.Stalled{For: f.limit, Awaited: f.awaited()}).Error()
 }
 
 // follow is request for work that may last as long as it makes progress.
 func (l *Leader) follow(s *scope, f *follower, mk func(Ref, time.Duration) Action, done func(Done)) *call {
-	c := l.request(s, f.limit(), f.limit(), mk, done)
+	c := l.request(s, f.limit, f.limit, mk, done)
 	c.work = f
 	return c
 }
@@ -99,5 +93,5 @@ func (c *call) extend(now time.Duration) {
 	if c.waited += now - c.sent; c.tries > 0 {
 		c.tries += now - c.sent // it was delivered
 	}
-	c.until = max(c.begun, c.work.moved()) + c.work.limit()
+	c.until = max(c.begun, c.work.moved()) + c.work.limit
 }

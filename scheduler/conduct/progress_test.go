@@ -50,21 +50,15 @@ func TestHungStepIsNamed(t *testing.T) {
 	}
 }
 
-// The time for reading a large image is only for supervisors that report no progress.
+// A large image gives a rollback that makes no progress no more time.
 func TestHungRollbackOfALargePod(t *testing.T) {
-	for _, reports := range []bool{true, false} {
-		s := newStepped(t, 1, nil)
-		s.job().Newest().Images[1].Bytes = 100 << 30
-		if reports {
-			s.tell(working(0, "n1"))
-		}
-		s.lose()
-		first := s.job().Incarnation
-		s.answer(Done{}, "stop 0", "kill 1", "copy 1", "start 1", "restore 1")
-		s.until(s.now + 3*time.Minute)
-		if found := s.job().Incarnation != first; found != reports {
-			t.Errorf("the supervisor reports: %v; the hang was found: %v", reports, found)
-		}
+	s := newStepped(t, 1, nil)
+	s.job().Newest().Images[1].Bytes = 100 << 30
+	s.lose()
+	first := s.job().Incarnation
+	s.answer(Done{}, "stop 0", "kill 1", "copy 1", "start 1", "restore 1")
+	if s.until(s.now + 3*time.Minute); s.job().Incarnation == first {
+		t.Error("the hang was not found")
 	}
 }
 

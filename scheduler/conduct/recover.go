@@ -146,7 +146,7 @@ func (c *conductor) recoveryPhase(op podapi.Op, fill func(job.PodIndex, *podapi.
 // returnPhase is recoveryPhase for an op that reads a whole image, or may have to.
 func (c *conductor) returnPhase(op podapi.Op, fill func(job.PodIndex, *podapi.PhaseRequest)) phase {
 	ph := c.recoveryPhase(op, fill)
-	ph.limit, ph.silent = ph.limit+c.rec.freeing, c.rec.reading
+	ph.limit += c.rec.freeing
 	if op == podapi.OpRestore {
 		ph.limit += job.LocksOutlive
 	}
@@ -172,12 +172,6 @@ func (c *conductor) stopSurvivors(stopped func()) {
 			failed = append(failed, p)
 		} else if len(rep.LostRanks) > 0 {
 			c.lose(p, false, "stop", &apierror.Error{Text: fmt.Sprintf("ranks %v are lost", rep.LostRanks)})
-		} else if c.j.Spec.InHostNetwork() && !rep.Pairs {
-			again := scheduler.Recover{Why: scheduler.WhyRedo, Cause: "pods of an earlier release cannot connect to new ones, and are rebuilt"}
-			if r.r.Live == 0 { // as in lose
-				again.Pods = c.pods()
-			}
-			c.redo(again)
 		}
 	}, func(p job.PodIndex, f *apierror.Error) {
 		c.lose(p, false, "stop", f)

@@ -2,7 +2,6 @@ package conduct
 
 import (
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -265,19 +264,6 @@ func TestSurvivorsGetWhatHasMoved(t *testing.T) {
 	}
 }
 
-// In the hosts' network, a survivor of 2683f688 cannot restore its connections together with a new pod.
-func TestOlderSurvivorsAreRebuilt(t *testing.T) {
-	for _, older := range []bool{false, true} {
-		s := newStepped(t, 1, nil)
-		s.lose()
-		s.job().Spec.HostAddresses = []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")}
-		s.answer(Done{Reply: &podapi.PhaseReply{Pairs: !older}}, "stop 0")
-		if r := s.job().Recovery; r.IsLost(0) != older {
-			t.Errorf("older: %v; the recovery is %+v", older, r)
-		}
-	}
-}
-
 // TestLaunchFailures: how a job ends whose pods cannot be started.
 func TestLaunchFailures(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -321,10 +307,12 @@ func TestTimeToReadAnImage(t *testing.T) {
 		t.Errorf("the copy and its check have %v", c.Timeout)
 	}
 	s.answer(Done{}, "stop 0", "kill 1", "copy 1", "start 1")
-	for what, least := range map[string]time.Duration{"rollback 0": time.Hour, "restore 1": time.Hour + job.LocksOutlive} {
-		if c, _ := s.find(what).(Call); c.Timeout < least || c.Request.DeadlineMS < least.Milliseconds() {
-			t.Errorf("%s has %v", what, c.Timeout)
-		}
+	if c, _ := s.find("restore 1").(Call); c.Timeout < job.LocksOutlive || c.Request.DeadlineMS < job.LocksOutlive.Milliseconds() {
+		t.Errorf("the restore has %v", c.Timeout)
+	}
+	first := s.job().Incarnation
+	if s.works(time.Hour, working(0, "n1")); s.job().Incarnation != first || !s.waits("rollback 0") || !s.waits("restore 1") {
+		t.Errorf("a recovery that makes progress was given up: %+v", s.job().Recovery)
 	}
 }
 

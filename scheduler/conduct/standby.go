@@ -51,7 +51,7 @@ func (c *conductor) standby(s *scope, to scheduler.NodeRef, limit time.Duration,
 		return a
 	}, done)
 	if a.From != "" { // a spare that reads an image reports nothing
-		cl.work = c.headway.ofStep(diskWork{a.Pod, a.From}, limit, 0)
+		cl.work = c.headway.ofStep(diskWork{a.Pod, a.From}, limit)
 	}
 	cl.tries, cl.gone = c.l.now+standbyTries, func() bool { return !c.l.st.IsAlive(to) }
 	return cl

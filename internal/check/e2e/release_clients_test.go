@@ -15,11 +15,11 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// TestReleasedClients runs the mpirun and lam of each release against today's daemons.
+// TestReleasedClients runs the mpirun and lam of releases against today's daemons, as users of the documented routes.
 func TestReleasedClients(t *testing.T) {
 	tier.Cluster(t)
 	t.Parallel()
-	forEachRelease(t, func(c *cluster, rel release.Commit) {
+	forReleases(t, release.Since(release.Second), func(c *cluster, rel release.Commit) {
 		programs := rel.Programs(c.t)
 		c.refusals = []string{"descriptor 9"} // of uncheckpointable
 		c.bootAgain(2, 1, "--slots", "2")
@@ -30,7 +30,7 @@ func TestReleasedClients(t *testing.T) {
 			{"options", releasedOptions},
 			{"exit codes", releasedExitCodes},
 			{"signals", releasedSignals},
-			{"orders", func(old *cluster) { releasedOrders(old, rel) }},
+			{"orders", releasedOrders},
 			{"recovery", releasedRecovery},
 			{"listings", releasedListings},
 			{"refusals", releasedRefusals},
@@ -128,7 +128,7 @@ func releasedSignals(old *cluster) {
 	}
 }
 
-func releasedOrders(old *cluster, rel release.Commit) {
+func releasedOrders(old *cluster) {
 	s := old.startStaged("")
 	for _, k := range []struct {
 		order string
@@ -138,9 +138,6 @@ func releasedOrders(old *cluster, rel release.Commit) {
 		old.await(releaseWait, "the effect of lam "+k.order, func() bool { return old.job(s.id).State == k.want })
 	}
 	before := s.vacate()
-	if rel == release.First {
-		before = "" // its lam prints that again, with its own daemons too
-	}
 	s.wantUndisturbed(before + s.restartOn(old))
 
 	r := old.start(releaseWait, "/bin/sleep", "1000")

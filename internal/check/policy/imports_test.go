@@ -145,7 +145,7 @@ func layers() []struct {
 			"internal/scratchdir", "internal/state/scratch", "internal/state/bulk", "internal/state/helper", "internal/unmapped", "internal/aside", "internal/netnames",
 			"job", "image", "process", "internal/apierror", "internal/config", "internal/control", "internal/cost", "internal/cpus", "internal/doctor", "internal/engine",
 			"internal/fabriccheck", "internal/fileid", "internal/hostfile", "internal/kernel", "internal/host/companion", "internal/host/limits", "internal/host/logfile", "internal/host/oom",
-			"internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",
+			"internal/host/version", "internal/mpilib", "internal/paths", "internal/pid1", "internal/podapi", "internal/proc", "internal/readers",
 			"internal/netcall", "internal/rankenv", "internal/remote", "internal/startfiles", "internal/host/statefile", "internal/stream", "internal/treeload", "internal/trust", "internal/usertext",
 		}), "the daemon; knows no client"},
 		{"internal/cmdline", []string{

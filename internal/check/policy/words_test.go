@@ -21,21 +21,13 @@ func TestOneWordForOneNotion(t *testing.T) {
 		{regexp.MustCompile(`(?i)PMI fence`), cluster, "barrier"},
 		{regexp.MustCompile(`(?i)fence`), []string{"pmi", "lamd/pod/mpi"}, "barrier"},
 	}
-	const released = "keeps names that were released"
-	ex := except(map[string]string{
-		"pmi/deprecated.go":       released,
-		"pmi/deprecated_test.go":  released,
-		"pmi/server.go Fencer":    released,
-		"scheduler/deprecated.go": released,
-	})
-	defer ex.check(t)
 	for _, f := range source(t) {
 		for _, r := range rules {
 			if !underAny(f.pkg, r.in) {
 				continue
 			}
 			check := func(n ast.Node, text string) {
-				if w := r.word.FindString(text); w != "" && !ex.has(f.path) && !ex.has(f.path+" "+text) {
+				if w := r.word.FindString(text); w != "" {
 					t.Errorf("%s: %q: say %s", f.at(n.Pos()), w, r.say)
 				}
 			}

@@ -33,7 +33,7 @@ type line struct {
 	conn        net.Conn // nil while there is none
 	target      netip.AddrPort
 	closed      bool
-	unreachable bool // no connection could be made for connectLimit. Pods of 2683f688 take one, but never greet
+	unreachable bool // no connection could be made for connectLimit
 }
 
 // The pause between two attempts to connect doubles within these bounds.

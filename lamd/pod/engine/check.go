@@ -26,20 +26,11 @@ func (e *Engine) Check(ctx context.Context, epoch job.Epoch, accept func(extra [
 	}))
 }
 
-// Trial rebuilds the image in dir beside the ranks, which see their owner as uid and gid.
+// Trial rebuilds the image in dir beside the ranks, which see their owner as uid and gid, under a polled limit of
+// memory. hosted is the pod's address in the hosts' network, and invalid in any other.
 //
 // Expected errors: those of trial.Run.
-func Trial(ctx context.Context, dir string, uid, gid int) error {
-	return TrialWithin(ctx, dir, uid, gid, job.PolledLimit{})
-}
-
-// TrialWithin is Trial under a polled limit of memory.
-func TrialWithin(ctx context.Context, dir string, uid, gid int, l job.PolledLimit) error {
-	return TrialAt(ctx, dir, uid, gid, l, netip.Addr{})
-}
-
-// TrialAt is TrialWithin for a pod that has the address hosted in the hosts' network; for any other that is invalid.
-func TrialAt(ctx context.Context, dir string, uid, gid int, l job.PolledLimit, hosted netip.Addr) error {
+func Trial(ctx context.Context, dir string, uid, gid int, l job.PolledLimit, hosted netip.Addr) error {
 	return trial.Run(ctx, trial.Request{
 		Command: []string{trial.Command}, Image: dir, Own: []string{private}, Polled: l, Pod: &sandbox.Owner{UID: uid, GID: gid}, Hosted: hosted,
 	})

@@ -5,7 +5,6 @@ package engine
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -169,7 +168,7 @@ func (c *Config) streams() (*stream.Streams, error) {
 		}
 	}
 	if c.Pod.Spec.Promote {
-		return streams.OverOnly(c.Hosts, c.Promotes)
+		return streams.Over(c.Hosts, c.Promotes)
 	}
 	return streams, nil
 }
@@ -279,19 +278,8 @@ func (e *Engine) CaptureSend(ctx context.Context) (podapi.PhaseReply, error) {
 	return outcome(e.pod.CaptureSend(ctx, e.epoch))
 }
 
-// CaptureRecv copies receive queues and ends the copy of memory; reply: Marks,
-// Bytes.
-func (e *Engine) CaptureRecv(ctx context.Context) (podapi.PhaseReply, error) {
-	r, err := e.pod.CaptureRecv(ctx, e.epoch)
-	reply, err := outcome(r, err)
-	if e.bytes = reply.Bytes; err == nil {
-		reply.Marks, err = stream.EncodeMarks(r.Marks)
-	}
-	return reply, err
-}
-
-// CapturePairing is CaptureRecv for pods that pair their connections among themselves; reply: Bytes.
-func (e *Engine) CapturePairing(ctx context.Context) (podapi.PhaseReply, *stream.Pairing, error) {
+// CaptureRecv copies receive queues and ends the copy of memory; reply: Bytes.
+func (e *Engine) CaptureRecv(ctx context.Context) (podapi.PhaseReply, *stream.Pairing, error) {
 	var pairing *stream.Pairing
 	r, err := e.pod.CaptureRecv(ctx, e.epoch)
 	if err == nil {
@@ -302,21 +290,12 @@ func (e *Engine) CapturePairing(ctx context.Context) (podapi.PhaseReply, *stream
 	return reply, pairing, err
 }
 
-// Resume lets the ranks go on; what was captured stays for Write. others are the
-// marks of the other ends, as stream.Match gives them. With promote connections move to the
+// Resume lets the ranks go on; what was captured stays for Write. peers are the
+// marks of the other ends, from stream.Pairing.Peers. With promote connections move to the
 // hosts' own network first; reply: Promoted.
 //
 // Expected errors: stream.ErrTorn; the ranks stay frozen until a recovery.
-func (e *Engine) Resume(ctx context.Context, others json.RawMessage, promote bool) (podapi.PhaseReply, error) {
-	peers, err := stream.DecodeMarks(others)
-	if err != nil {
-		return podapi.PhaseReply{}, err
-	}
-	return e.ResumePaired(ctx, peers, promote)
-}
-
-// ResumePaired is Resume with the marks of stream.Pairing.Peers.
-func (e *Engine) ResumePaired(ctx context.Context, peers []stream.Mark, promote bool) (podapi.PhaseReply, error) {
+func (e *Engine) Resume(ctx context.Context, peers []stream.Mark, promote bool) (podapi.PhaseReply, error) {
 	defer e.relief.LookNow()
 	if promote {
 		return outcome(e.pod.ResumePromoting(ctx, e.epoch, peers))

@@ -91,7 +91,10 @@ func TestRollback(t *testing.T) {
 				t.Fatalf("%v, ends of connections: %v", err, ends)
 			}
 			do(e.CaptureSend)
-			do(e.CaptureRecv)
+			do(func(ctx context.Context) (podapi.PhaseReply, error) {
+				reply, _, err := e.CaptureRecv(ctx)
+				return reply, err
+			})
 			do(func(ctx context.Context) (podapi.PhaseReply, error) { return e.Resume(ctx, nil, false) })
 		}
 		add(1, "1")

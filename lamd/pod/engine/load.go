@@ -40,15 +40,10 @@ func (c loadContext) Deadline() (time.Time, bool) {
 	return time.Now().Add(callMax), true
 }
 
-// Load starts to put memory back to an epoch, and returns at once. It changes no file of the job, so
-// it need not wait for the fence. Rollback and Restore do the rest of the work, or all of it if the
+// Load starts to put memory back to an epoch, and returns at once; the end of ctx does not stop it. It changes no file
+// of the job, so it need not wait for the fence. Rollback and Restore do the rest of the work, or all of it if the
 // load failed. launched returns when processes can be started in the pod.
-func (e *Engine) Load(epoch job.Epoch, launched func(context.Context) error) {
-	e.LoadContext(context.Background(), epoch, launched)
-}
-
-// LoadContext is Load with the values of ctx, whose end does not stop it.
-func (e *Engine) LoadContext(ctx context.Context, epoch job.Epoch, launched func(context.Context) error) {
+func (e *Engine) Load(ctx context.Context, epoch job.Epoch, launched func(context.Context) error) {
 	if e.loading.Load() != nil || e.rebuilt != nil {
 		return
 	}

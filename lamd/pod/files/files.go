@@ -146,19 +146,13 @@ func (f *Files) Flush(ctx context.Context) error {
 	return nil
 }
 
-// Back puts all files back to their state at an epoch. It returns only when the work has stopped, as
+// RollBack puts all files back to their state at an epoch. It returns only when the work has stopped, as
 // no other pod may start earlier; the work stops soon after ctx ends. notes list what was not put
 // back. Repeating a failed claim returns the same error, as the work would otherwise count as done.
+// on is the choice for files that somebody else has changed.
 //
-// Expected errors: podapi.ErrRetry without a lease, and nothing was done; those of the file
+// Expected errors: podapi.ErrRetry without a lease, and nothing was done; job.ErrConflict; those of the file
 // system, after which another claim may succeed.
-func (f *Files) Back(ctx context.Context, e job.Epoch, claim string) (notes []job.Note, err error) {
-	return f.RollBack(ctx, e, claim, job.ConflictLeave)
-}
-
-// RollBack is Back with a choice for files that somebody else has changed.
-//
-// Expected errors: as Back; job.ErrConflict.
 func (f *Files) RollBack(ctx context.Context, e job.Epoch, claim string, on job.OnConflict) (notes []job.Note, err error) {
 	if f.failed != nil && f.claim == claim {
 		return nil, f.failed

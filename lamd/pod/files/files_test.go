@@ -71,7 +71,7 @@ func TestRefresh(t *testing.T) {
 	for want, err := range map[string]error{"back 5 c, refresh 0": nil, "back 5 c": witness.ErrNone} {
 		w := &fake{err: err}
 		f := newFiles(t, w, job.FilesUndo)
-		_, err := f.Back(t.Context(), 5, "c")
+		_, err := f.RollBack(t.Context(), 5, "c", job.ConflictLeave)
 		if err = errors.Join(err, f.Refresh(t.Context())); err != nil || strings.Join(w.orders, ", ") != want {
 			t.Errorf("%q, want %q (%v)", w.orders, want, err)
 		}
@@ -122,20 +122,20 @@ func TestBack(t *testing.T) {
 	w := &fake{}
 	f := newFiles(t, w, job.FilesUndo)
 	const in, out = "/data/run/a", "/data/other"
-	if notes, err := f.Back(t.Context(), 4, "c1"); err != nil || len(notes) > 0 || !f.Undone(in) || f.Undone(out) || f.Playing() {
+	if notes, err := f.RollBack(t.Context(), 4, "c1", job.ConflictLeave); err != nil || len(notes) > 0 || !f.Undone(in) || f.Undone(out) || f.Playing() {
 		t.Errorf("%q, %v", notes, err)
 	}
 	w.err = errors.New("no space left on device")
-	if _, err := f.Back(t.Context(), 4, "c2"); err == nil || f.Undone(in) {
+	if _, err := f.RollBack(t.Context(), 4, "c2", job.ConflictLeave); err == nil || f.Undone(in) {
 		t.Errorf("%v, and files count as put back", err)
 	}
 	w.err = nil
-	if _, err := f.Back(t.Context(), 4, "c2"); err == nil || f.Undone(in) {
+	if _, err := f.RollBack(t.Context(), 4, "c2", job.ConflictLeave); err == nil || f.Undone(in) {
 		t.Errorf("%v: a way back that failed counts as done when it is asked for again", err)
 	}
 	for i, none := range []error{witness.ErrNone, journal.ErrUnknownEpoch} {
 		w.err = fmt.Errorf("files: back: %w", none)
-		if notes, err := f.Back(t.Context(), 4, fmt.Sprint("d", i)); err != nil || len(notes) != 1 || !strings.Contains(notes[0].Text, "/data/run on n1") || f.Undone(in) {
+		if notes, err := f.RollBack(t.Context(), 4, fmt.Sprint("d", i), job.ConflictLeave); err != nil || len(notes) != 1 || !strings.Contains(notes[0].Text, "/data/run on n1") || f.Undone(in) {
 			t.Errorf("%v: %q, %v", none, notes, err)
 		}
 	}
@@ -147,13 +147,13 @@ func TestBackNeedsALease(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		w := &fake{adrift: true}
 		f := newFiles(t, w, job.FilesUndo)
-		if _, err := f.Back(t.Context(), 4, "c1"); !errors.Is(err, podapi.ErrRetry) || len(w.orders) > 0 {
+		if _, err := f.RollBack(t.Context(), 4, "c1", job.ConflictLeave); !errors.Is(err, podapi.ErrRetry) || len(w.orders) > 0 {
 			t.Errorf("%v, after %q", err, w.orders)
 		}
 		var leased atomic.Bool
 		f.cfg.Leased = leased.Load
 		time.AfterFunc(20*time.Millisecond, func() { leased.Store(true) })
-		if _, err := f.Back(t.Context(), 4, "c1"); err != nil || len(w.orders) != 1 {
+		if _, err := f.RollBack(t.Context(), 4, "c1", job.ConflictLeave); err != nil || len(w.orders) != 1 {
 			t.Errorf("%v, after %q", err, w.orders)
 		}
 	})
@@ -203,7 +203,7 @@ func TestLostJournal(t *testing.T) {
 			}
 		}
 		w.err = fmt.Errorf("files: back: %w", journal.ErrUnknownEpoch)
-		notes, err := f.Back(t.Context(), 4, "c1")
+		notes, err := f.RollBack(t.Context(), 4, "c1", job.ConflictLeave)
 		if err != nil || len(notes) != 1 || (notes[0].Kind == job.NoteDirectory) != c.bad || !strings.Contains(notes[0].Text, "/data/run") {
 			t.Errorf("%s: %q, %v", name, notes, err)
 		}

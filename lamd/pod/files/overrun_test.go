@@ -58,7 +58,7 @@ func TestLatePlayback(t *testing.T) {
 	w := &fake{answer: witness.Answer{Overtaken: true}}
 	f := newFiles(t, w, job.FilesUndo)
 	f.halts.why, f.cfg.Overdue = ByRecovery, func() bool { return true }
-	if _, err := f.Back(t.Context(), 1, "a"); err != nil {
+	if _, err := f.RollBack(t.Context(), 1, "a", job.ConflictLeave); err != nil {
 		t.Fatal(err)
 	}
 	<-f.Stopped(t.Context(), ByLease)
@@ -91,7 +91,7 @@ func TestCheck(t *testing.T) {
 	f.cfg.Overrun = func(job.Overrun) { told++ }
 	for round := range 2 {
 		<-f.Stopped(t.Context(), ByRecovery)
-		if _, err := f.Back(t.Context(), 1, "claim"); err != nil {
+		if _, err := f.RollBack(t.Context(), 1, "claim", job.ConflictLeave); err != nil {
 			t.Fatal(err)
 		}
 		if check(t, f); told != round {
@@ -149,7 +149,7 @@ func TestSettled(t *testing.T) {
 func TestSettledAroundAPlayback(t *testing.T) {
 	f := newFiles(t, &fake{}, job.FilesUndo)
 	<-f.Stopped(t.Context(), ByRecovery)
-	if _, err := f.Back(t.Context(), 1, "a"); err != nil || settled(f) {
+	if _, err := f.RollBack(t.Context(), 1, "a", job.ConflictLeave); err != nil || settled(f) {
 		t.Errorf("settled %v: %v", settled(f), err)
 	}
 	if <-f.Stopped(t.Context(), ByLease); !settled(f) {

@@ -102,11 +102,6 @@ func (n *Network) Keep(sockets *stream.Hosted) {
 // ForInit returns what pod-init needs.
 func (n *Network) ForInit() (*netcall.Pod, *os.File) { return &n.pod, n.server.File }
 
-// Accepting reports whether a checkpoint would miss a connection that is on its way to a process.
-//
-// Deprecated: Checkpoints capture all of them.
-func (*Network) Accepting() bool { return false }
-
 // Interface returns the name of the host's interface, after Connect.
 func (n *Network) Interface() string {
 	n.mu.Lock()

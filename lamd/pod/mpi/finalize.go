@@ -32,16 +32,6 @@ const (
 	flushSize    = len(flushRequest) + 4
 )
 
-// WatchFinalize is [Library.WatchFinalize] for a caller that cannot let ranks be frozen. It does nothing without kernel.Pidfd.
-func WatchFinalize(ctx context.Context, processes func() map[int]job.Rank) error {
-	return new(Library).WatchFinalize(ctx, processes, func(ctx context.Context, refuse func(context.Context) error) error {
-		if !kernel.Pidfd.Available() {
-			return nil
-		}
-		return refuse(ctx)
-	})
-}
-
 // WatchFinalize ends those hangs, until ctx ends. idle runs a function while nothing else may freeze the ranks.
 func (l *Library) WatchFinalize(ctx context.Context, processes func() map[int]job.Rank, idle func(context.Context, func(context.Context) error) error) error {
 	var before map[int]bool

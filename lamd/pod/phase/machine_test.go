@@ -382,9 +382,6 @@ func TestStageNames(t *testing.T) {
 			t.Errorf("%#v is %s", s, s)
 		}
 	}
-	if podapi.Version != 7 {
-		t.Error("the protocol changed: check the supervisor's answers")
-	}
 }
 
 // Work between ops can take seconds. A freeze that waited for it stalled all other pods

@@ -17,11 +17,9 @@ const FlushSocket = "@lampause-flush"
 // flushWait bounds a flush. The reader acknowledges nothing while a batch job stores a checkpoint.
 const flushWait = time.Second
 
-// ServeFlushes closes each connection to FlushSocket once the reader has the output so far, until ctx ends.
-func (s *Streams) ServeFlushes(ctx context.Context) error { return s.ServeFlushesAt(ctx, FlushSocket) }
-
-// ServeFlushesAt is ServeFlushes at another name. Other users are not served.
-func (s *Streams) ServeFlushesAt(ctx context.Context, name string) error {
+// ServeFlushes closes each connection to the socket name once the reader has the output so far, until ctx ends. Other
+// users are not served.
+func (s *Streams) ServeFlushes(ctx context.Context, name string) error {
 	l, err := new(net.ListenConfig).Listen(ctx, "unix", name)
 	if err != nil {
 		return err

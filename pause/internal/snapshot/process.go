@@ -89,7 +89,7 @@ func (b *births) find(root string, f image.MappedFile) (string, error) {
 // captureProcess describes everything of p except memory, mappings and
 // descriptors.
 func captureProcess(ctx context.Context, p *tree.Process, c *Process, mayHaveOwners []int) error {
-	im, err := process.LookToKeepOwners(ctx, p.Frozen, mayHaveOwners)
+	im, err := process.LookToKeep(ctx, p.Frozen, mayHaveOwners)
 	if err != nil {
 		return err
 	}

@@ -90,7 +90,7 @@ func (r *restartCommand) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	mpirun.Renumbered(dirs, is.Job, printed, unread, func(id job.ID) string { return r.keyOf(cmd.Context(), id) })
-	mpirun.RestartedUnread(dirs, is.Job, printed, unread)
+	mpirun.Restarted(dirs, is.Job, printed, unread)
 	switch {
 	case r.attach:
 		if r.watchRestart(cmd.Context(), is.Job); cmd.Context().Err() != nil {

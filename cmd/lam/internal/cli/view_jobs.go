@@ -138,7 +138,7 @@ func (a *App) storedJobs(ctx context.Context, c *control.Client) []control.Job {
 	limited, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	jobs, err := c.StoredJobs(limited)
-	if err != nil && ctx.Err() == nil && apierror.CodeOf(err) != apierror.NoSuch {
+	if err != nil && ctx.Err() == nil {
 		a.Note("cannot list the jobs of earlier clusters: %v", err)
 	}
 	return jobs
