@@ -176,6 +176,7 @@ func (f *follower) follow(dir string) {
 
 func (f *follower) followLocked(dir string) {
 	d, err := vfs.OpenDir(unix.AT_FDCWD, dir)
+	//lint:ignore SA5001 a directory that failed to open can be closed
 	defer d.Close() //nolint:staticcheck // a directory that failed to open can be closed
 	covered := func() bool {
 		f.attach()

@@ -70,7 +70,7 @@ func (Scheduler) PlanTasks(argv []string, job system.TaskContext) (*system.Tasks
 	flags.BoolP("verbose", "v", false, "")
 	flags.BoolP("no-obits", "o", false, "")
 	if flags.Usage = func() {}; flags.Parse(argv[1:]) != nil || flags.NArg() == 0 || *copies < 1 {
-		return nil, errors.New("usage: pbsdsh [-c COPIES | -n INDEX] [-s] [-v] [-o] -- PROGRAM [ARG]...") //nolint:revive,staticcheck // a synopsis
+		return nil, errors.New("usage: pbsdsh [-c COPIES | -n INDEX] [-s] [-v] [-o] -- PROGRAM [ARG...]")
 	}
 	if *index >= 0 {
 		*copies = 1
