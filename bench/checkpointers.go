@@ -21,7 +21,6 @@ import (
 // of their own, in which the images are in imageDir.
 type checkpointer struct {
 	name    string
-	env     []string
 	launch  []string                 // stands before the program
 	store   func(id string) []string // id is what launch wrote to idFile; without launch, the pid
 	goOn    []string                 // further arguments of store, if the program is to run on
@@ -34,9 +33,9 @@ const (
 	idFile   = "../id"
 )
 
-func lamProc(name, lam string, env ...string) checkpointer {
+func lamProc(lam string) checkpointer {
 	return checkpointer{
-		name: name, env: env, syncs: true,
+		name: "lampause", syncs: true,
 		launch:  []string{lam, "proc", "run", "--pid-file", idFile},
 		store:   func(pid string) []string { return []string{lam, "proc", "checkpoint", "--pid", pid, "--out", imageDir} },
 		restart: []string{lam, "proc", "restart", imageDir},
@@ -86,7 +85,7 @@ func (p *subject) output() string { return filepath.Join(p.dir, "..", "output") 
 func (p *subject) command(ctx context.Context, words []string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	cmd.Dir, cmd.WaitDelay = p.dir, time.Second
-	cmd.Env = slices.Concat(os.Environ(), p.env, []string{"PWD=" + p.dir})
+	cmd.Env = append(os.Environ(), "PWD="+p.dir)
 	return cmd
 }
 
@@ -143,7 +142,7 @@ func (p *subject) ticksUntil(ctx context.Context, t time.Time) (ticks, error) {
 const lookEvery = 50 * time.Millisecond
 
 // stored is what a checkpoint of one process took.
-type stored struct{ durable, stall, cpu time.Duration }
+type stored struct{ durable, stall time.Duration }
 
 // id is what the checkpointer's commands call the program.
 func (p *subject) id() (string, error) {
@@ -176,7 +175,7 @@ func (p *subject) checkpoint(ctx context.Context) (took stored, err error) {
 	if err != nil {
 		return took, err
 	}
-	before, began := cpuBelow(p.top.Process.Pid), time.Now()
+	began := time.Now()
 	err = p.durably(cmd)
 	took.durable = time.Since(began)
 	if err != nil {
@@ -184,7 +183,6 @@ func (p *subject) checkpoint(ctx context.Context) (took stored, err error) {
 	}
 	all, err := p.ticksUntil(ctx, time.Now())
 	took.stall, _ = all.pauses(began)
-	took.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime() + cpuBelow(p.top.Process.Pid) - before
 	return took, err
 }
 

@@ -16,25 +16,15 @@ import (
 	"github.com/lampause/lampause/lamd/local"
 )
 
-// networkOf returns the network of a lam program's local clusters. Today's has the hosts' network, which a user's
-// job gets on real hosts. Earlier releases keep macvlan, their fastest.
-func networkOf(lam, today string) string {
-	if lam == today {
-		return job.NetworkHost
-	}
-	return ""
-}
-
-// onCluster makes a turn of what is done on a new cluster of two nodes and a spare. It has today's
-// programs and one slot a node, unless o says otherwise. Jobs have the empty directory work.
+// onCluster makes a turn of what is done on a new cluster of two nodes and a spare. It has the hosts'
+// network and one slot a node, unless o says otherwise. Jobs have the empty directory work.
 func (s *speed) onCluster(o BootOptions, do func(ctx context.Context, c *Cluster, work string) error) turn {
 	return func(ctx context.Context, dir string) error {
 		work := filepath.Join(dir, "work")
 		if err := os.Mkdir(work, 0o700); err != nil {
 			return err
 		}
-		lam := cmp.Or(o.Lam, s.Lam)
-		c, err := Boot(ctx, BootOptions{Lam: lam, Dir: dir, Nodes: 2, Spares: 1, Slots: max(1, o.Slots), Network: cmp.Or(o.Network, networkOf(lam, s.Lam))})
+		c, err := Boot(ctx, BootOptions{Lam: s.Lam, Dir: dir, Nodes: 2, Spares: 1, Slots: max(1, o.Slots), Network: cmp.Or(o.Network, job.NetworkHost)})
 		if err != nil {
 			return err
 		}
@@ -47,10 +37,7 @@ type load struct {
 	mb, percent int      // memory of a rank, and how much of it changes
 	secondMB    int      // memory of the second rank; 0: mb
 	flags       []string // of lam run
-
-	lam     string // "": today's
-	network string // of the cluster; "": see networkOf
-	program string // "": churn
+	program     string   // "": churn
 }
 
 // churning is a job of the program churn that has its memory, and takes no checkpoint by itself.
@@ -72,7 +59,7 @@ func (s *speed) churning(l load, do func(context.Context, *churning) error) turn
 
 // ticking is churning for any program that ticks, and any number of ranks.
 func (s *speed) ticking(l load, ranks, perNode int, words []string, do func(context.Context, *churning) error) turn {
-	return s.onCluster(BootOptions{Lam: l.lam, Slots: perNode, Network: l.network}, func(ctx context.Context, c *Cluster, work string) error {
+	return s.onCluster(BootOptions{Slots: perNode}, func(ctx context.Context, c *Cluster, work string) error {
 		r, err := c.Submit(ctx, filepath.Base(words[0]), nil, lamArgs(ranks, perNode, "off", slices.Concat(l.flags, []string{"-wdir", work}, words)...)...)
 		if err != nil {
 			return err

@@ -13,19 +13,13 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/lampause/lampause/job"
 )
 
 // costParts run in this order. The part "cost" is all of them.
 const costParts = "cost-meter cost-node cost-cluster cost-few cost-idle cost-growth cost-rivals cost-move"
 
-// Targets of costParts. The first three are ratios to SwitchRelease.
+// Targets of costParts.
 const (
-	nodeLossBar    = 0.5
-	clusterLossBar = 0.65
-	fewChangesBar  = 1.0
-
 	faultsBar                   = 0.05 // for each page
 	daemonCopies                = 0.15 // the daemons' own memory, beside the copies of two ranks of 500 MB
 	idleReadMB                  = 40.0
@@ -33,8 +27,7 @@ const (
 	wakeUpsBar                  = 150.0 // a second
 )
 
-// How many checkpoints follow the first. In a cluster, the second of SwitchRelease fills another copy of
-// memory; the median of three leaves it out.
+// How many checkpoints follow the first.
 const laterOnNode, laterInCluster = 2, 3
 
 // fewPercent is the share of memory that changes in a job that changes little.
@@ -45,10 +38,10 @@ type costPart struct{ s *speed }
 
 func (p costPart) job(mb, percent int) stepJob { return stepJob{p.s.path(step), mb, percent} }
 
-// withRelease measures with today's programs and with those of SwitchRelease in turns.
-func (p costPart) withRelease(ctx context.Context, measure func(lam string, f findings) turn) (costs, error) {
-	ours, theirs, err := release{SwitchRelease, p.s.SwitchReleaseLam, "-switch-release"}.compare(ctx, p.s, measure)
-	return costs{p.s, ours, theirs}, err
+// measure takes one turn in every round, which adds its figures to f.
+func (p costPart) measure(ctx context.Context, run func(f findings) turn) (costs, error) {
+	c := costs{&p.s.rows, findings{}}
+	return c, p.s.inTurns(ctx, run(c.found))
 }
 
 // later takes checkpoints, and adds the figures of those after the first to f.
@@ -63,13 +56,13 @@ func later(n int, f findings) onMeter {
 }
 
 func (p costPart) onNode(ctx context.Context, j stepJob, checkpoints int) (costs, error) {
-	return p.withRelease(ctx, func(lam string, f findings) turn { return j.inBatch(lam, later(checkpoints, f)) })
+	return p.measure(ctx, func(f findings) turn { return j.inBatch(p.s.Lam, later(checkpoints, f)) })
 }
 
-// onNodes has no spare, which SwitchRelease would keep warm. Each node holds the other's replica.
+// onNodes has no spare. Each node holds the other's replica.
 func (p costPart) onNodes(ctx context.Context, j stepJob) (costs, error) {
-	return p.withRelease(ctx, func(lam string, f findings) turn {
-		return j.inCluster(stepCluster{lam: lam, network: networkOf(lam, p.s.Lam)}, func(ctx context.Context, m *metered, _ *Cluster) error {
+	return p.measure(ctx, func(f findings) turn {
+		return j.inCluster(stepCluster{lam: p.s.Lam}, func(ctx context.Context, m *metered, _ *Cluster) error {
 			return later(laterInCluster, f)(ctx, m)
 		})
 	})
@@ -148,7 +141,7 @@ func (p costPart) calibrate(ctx context.Context, mb int) error {
 func (p costPart) node(ctx context.Context, mb int) error {
 	c, err := p.onNode(ctx, p.job(mb, 100), laterOnNode)
 	if err == nil {
-		c.rewriting(fmt.Sprintf("on one node, 2 x %d MB", mb), nodeLossBar)
+		c.rewriting(fmt.Sprintf("on one node, 2 x %d MB", mb))
 	}
 	return err
 }
@@ -160,10 +153,9 @@ func (p costPart) cluster(ctx context.Context, mb int) error {
 	if err != nil {
 		return err
 	}
-	c.rewriting(fmt.Sprintf("in a cluster, 2 x %d MB", mb), clusterLossBar)
-	c, err = p.withRelease(ctx, func(lam string, f findings) turn {
-		return j.inCluster(stepCluster{lam: lam, network: networkOf(lam, p.s.Lam), flags: []string{"--ckpt-interval", "off"}}, func(ctx context.Context, m *metered, _ *Cluster) error {
-			// SwitchRelease makes its copy a second after MPI_Init.
+	c.rewriting(fmt.Sprintf("in a cluster, 2 x %d MB", mb))
+	c, err = p.measure(ctx, func(f findings) turn {
+		return j.inCluster(stepCluster{lam: p.s.Lam, flags: []string{"--ckpt-interval", "off"}}, func(ctx context.Context, m *metered, _ *Cluster) error {
 			r, err := m.measure(ctx, func(ctx context.Context) error { return m.rest(ctx, 2*time.Second) })
 			if err != nil {
 				return err
@@ -184,13 +176,13 @@ func (p costPart) few(ctx context.Context, mb int) error {
 	if err != nil {
 		return err
 	}
-	c.times("at "+what+", one node", fewChangesBar, fewChangesBar)
+	c.times("at " + what + ", one node")
 	if c, err = p.onNodes(ctx, j); err != nil {
 		return err
 	}
-	c.times("at "+what+", cluster", fewChangesBar, fewChangesBar)
-	c, err = p.withRelease(ctx, func(lam string, f findings) turn {
-		return p.s.churning(rollbackLoad(lam, mb, fewPercent), func(ctx context.Context, j *churning) error {
+	c.times("at " + what + ", cluster")
+	c, err = p.measure(ctx, func(f findings) turn {
+		return p.s.churning(rollbackLoad(mb, fewPercent), func(ctx context.Context, j *churning) error {
 			if err := j.protect(ctx); err != nil { // the rollback is to a later checkpoint
 				return err
 			}
@@ -202,7 +194,7 @@ func (p costPart) few(ctx context.Context, mb int) error {
 		})
 	})
 	if err == nil {
-		c.ratio("rollback at "+what, "ms", "rollback", fewChangesBar, "as lam job reports it")
+		c.add("rollback at "+what, "ms", c.found["rollback"], "as lam job reports it")
 	}
 	return err
 }
@@ -220,8 +212,8 @@ func (p costPart) idle(ctx context.Context, _ int) error {
 		return err
 	}
 	j := stepJob{program: filepath.Join(dir, step), mb: idleRankMB}
-	c, err := p.withRelease(ctx, func(lam string, f findings) turn {
-		return j.inCluster(stepCluster{lam: lam, network: networkOf(lam, p.s.Lam), spares: 1}, func(ctx context.Context, m *metered, _ *Cluster) error {
+	c, err := p.measure(ctx, func(f findings) turn {
+		return j.inCluster(stepCluster{lam: p.s.Lam, spares: 1}, func(ctx context.Context, m *metered, _ *Cluster) error {
 			readings, err := m.checkpoints(ctx, laterInCluster)
 			if err != nil {
 				return err
@@ -262,7 +254,7 @@ func (m *metered) wakeUpRate(ctx context.Context, nodes []int) (most float64, _ 
 func (p costPart) growth(ctx context.Context, mb int) error {
 	c, err := p.onNode(ctx, p.job(mb, 100), 1)
 	if err == nil {
-		c.times(fmt.Sprintf("at 2 x %d MB, one node", mb), 0, 0)
+		c.times(fmt.Sprintf("at 2 x %d MB, one node", mb))
 	}
 	return err
 }
@@ -291,7 +283,7 @@ func (p costPart) rivals(ctx context.Context, mb int) error {
 // move drains a node of a job that has a checkpoint and a warm spare.
 func (p costPart) move(ctx context.Context, mb int) error {
 	drained := func(percent int, f findings) turn {
-		return p.job(mb, percent).inCluster(stepCluster{lam: p.s.Lam, network: job.NetworkHost, spares: 1, warm: true, flags: []string{"--ckpt-interval", "off"}},
+		return p.job(mb, percent).inCluster(stepCluster{lam: p.s.Lam, spares: 1, warm: true, flags: []string{"--ckpt-interval", "off"}},
 			func(ctx context.Context, m *metered, c *Cluster) error {
 				if _, err := m.measure(ctx, m.checkpoint); err != nil {
 					return err

@@ -84,7 +84,7 @@ func fabricWays(library string) []way {
 
 // compareFabric measures FabricPart, which needs no cluster.
 func (s *Suite) compareFabric(ctx context.Context) error {
-	if !s.Wants(FabricPart) {
+	if !s.wants(FabricPart) {
 		return nil
 	}
 	s.Log.Info().Str("part", FabricPart).Msg("measuring")

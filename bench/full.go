@@ -29,52 +29,19 @@ const namedParts = "resumed " + defaultPart + " " + wholeJobPart + " " + LAMMPSP
 
 const sizedParts = SpeedParts + " " + fullParts + " " + networkParts + " " + costParts + " " + namedParts
 
-// Release is the commit of the release that FullParts compare with.
-const Release = "c984175b"
-
 // Targets of FullParts and LAMMPSPart: ratios, unless they have a unit.
 const (
-	inPlaceBar      = 1.0
-	srunBar         = 1.5
-	wideStallBar    = 0.25
-	wideRecoveryBar = 0.5
-	idleMB          = 1.0
-	hugePercent     = 90.0
-	lammpsBar       = 1.02
+	inPlaceBar  = 1.0
+	srunBar     = 1.5
+	idleMB      = 1.0
+	hugePercent = 90.0
+	lammpsBar   = 1.02
 )
 
 // findings are samples by name.
 type findings map[string]Sample
 
 func (f findings) add(name string, v float64) { f[name] = Summarize(append(f[name].Values, v)) }
-
-// release is an earlier release that today's programs are compared with.
-type release struct {
-	commit string
-	lam    string // "": it is not at hand
-	flag   string // that names it
-}
-
-// compare measures with today's programs and with those of the release in turns.
-func (r release) compare(ctx context.Context, s *speed, measure func(lam string, f findings) turn) (ours, theirs findings, err error) {
-	ours, theirs = findings{}, findings{}
-	if r.lam == "" {
-		s.broken[r.commit] = "not at hand: " + r.flag + " names its programs"
-		return ours, theirs, s.inTurns(ctx, measure(s.Lam, ours))
-	}
-	delete(s.broken, r.commit) // of another part
-	return ours, theirs, s.inTurns(ctx, measure(s.Lam, ours), func(ctx context.Context, dir string) error {
-		if err := measure(r.lam, theirs)(ctx, dir); err != nil { // today's figures are still worth having
-			s.broken[r.commit] = "failed: " + oneLine(err)
-		}
-		return context.Cause(ctx)
-	})
-}
-
-// withRelease measures with today's programs and with those of Release in turns.
-func (s *speed) withRelease(ctx context.Context, measure func(lam string, f findings) turn) (ours, theirs findings, err error) {
-	return release{Release, s.ReleaseLam, "-release"}.compare(ctx, s, measure)
-}
 
 // oneLine makes a reason fit into a cell of the table.
 func oneLine(why any) string {
@@ -140,70 +107,64 @@ func (j *churning) resume(ctx context.Context) (map[string]float64, error) {
 	return phases(e), err
 }
 
-// wide compares a checkpoint and a recovery of many ranks with those of Release.
+// wide times a checkpoint and a recovery of many ranks.
 func (s *speed) wide(ctx context.Context, _ int) error {
 	if err := OpenMPI("").Build(ctx, s.dir, wide); err != nil {
 		return err
 	}
-	ours, theirs, err := s.withRelease(ctx, func(lam string, f findings) turn {
-		return s.talking(load{lam: lam, program: wide, mb: 2}, 2, s.PerNode, func(ctx context.Context, j *churning) error {
-			e, err := j.third(ctx)
-			if err != nil {
-				return err
-			}
-			f.add("stall", phases(e)["stall"]/1000)
-			f.add("write", phases(e)["write"]/1000)
-			if err := j.settle(ctx); err != nil {
-				return err
-			}
-			n, err := j.follower(ctx)
-			if err != nil {
-				return err
-			}
-			bill, _, err := j.lose(ctx, n)
-			if err == nil {
-				f.add("recovery", bill["total"]/1000)
-			}
+	f := findings{}
+	err := s.inTurns(ctx, s.talking(load{program: wide, mb: 2}, 2, s.PerNode, func(ctx context.Context, j *churning) error {
+		e, err := j.third(ctx)
+		if err != nil {
 			return err
-		})
-	})
+		}
+		f.add("stall", phases(e)["stall"]/1000)
+		f.add("write", phases(e)["write"]/1000)
+		if err := j.settle(ctx); err != nil {
+			return err
+		}
+		n, err := j.follower(ctx)
+		if err != nil {
+			return err
+		}
+		bill, _, err := j.lose(ctx, n)
+		if err == nil {
+			f.add("recovery", bill["total"]/1000)
+		}
+		return err
+	}))
 	if err != nil {
 		return err
 	}
-	s.add(fmt.Sprintf("stall of 2 x %d ranks that all talk", s.PerNode), "s", ours["stall"], "as lam events reports it")
-	s.rival(Release, ours["stall"], theirs["stall"], wideStallBar, "")
-	s.add("writing their images and replicas", "s", ours["write"], "")
-	s.rival(Release, ours["write"], theirs["write"], 0, "")
-	s.add("their recovery", "s", ours["recovery"], "without detection")
-	s.rival(Release, ours["recovery"], theirs["recovery"], wideRecoveryBar, "")
+	s.add(fmt.Sprintf("stall of 2 x %d ranks that all talk", s.PerNode), "s", f["stall"], "as lam events reports it")
+	s.add("writing their images and replicas", "s", f["write"], "")
+	s.add("their recovery", "s", f["recovery"], "without detection")
 	return nil
 }
 
-// idle compares what a later checkpoint writes of a rank that has many relocated pages, and changes next to nothing.
+// idle measures what a later checkpoint writes of a rank that has many relocated pages, and changes next to nothing.
 func (s *speed) idle(ctx context.Context, _ int) error {
 	if err := OpenMPI("").Build(ctx, s.dir, linked); err != nil {
 		return err
 	}
 	const perNode = 4 // so that the launcher counts for little
-	ours, theirs, err := s.withRelease(ctx, func(lam string, f findings) turn {
-		return s.talking(load{lam: lam, program: linked, mb: 2}, 2, perNode, func(ctx context.Context, j *churning) error {
-			e, err := j.third(ctx)
-			if err != nil {
-				return err
-			}
-			written, ok := e.Data["new_bytes"].(float64)
-			if !ok {
-				return fmt.Errorf("no new_bytes in %v", e.Data)
-			}
-			f.add("written", written/megabyte/(2*perNode))
-			return nil
-		})
-	})
+	f := findings{}
+	err := s.inTurns(ctx, s.talking(load{program: linked, mb: 2}, 2, perNode, func(ctx context.Context, j *churning) error {
+		e, err := j.third(ctx)
+		if err != nil {
+			return err
+		}
+		written, ok := e.Data["new_bytes"].(float64)
+		if !ok {
+			return fmt.Errorf("no new_bytes in %v", e.Data)
+		}
+		f.add("written", written/megabyte/(2*perNode))
+		return nil
+	}))
 	if err != nil {
 		return err
 	}
-	s.judge("written by an epoch of an idle rank", "MB", ours["written"], idleMB, fmt.Sprintf("<= %g", idleMB), "with 14 MB of relocated pages")
-	s.rivalIn("MB", Release, ours["written"], theirs["written"], 0, "")
+	s.judge("written by an epoch of an idle rank", "MB", f["written"], idleMB, fmt.Sprintf("<= %g", idleMB), "with 14 MB of relocated pages")
 	return nil
 }
 
@@ -339,27 +300,23 @@ func (j *churning) followHuge(ctx context.Context, f findings) error {
 
 // huge measures how much of its huge pages a program keeps.
 func (s *speed) huge(ctx context.Context, mb int) error {
-	ours, theirs, err := s.withRelease(ctx, func(lam string, f findings) turn {
-		return s.churning(load{lam: lam, program: huge, mb: mb, percent: 100}, func(ctx context.Context, j *churning) error {
-			return j.followHuge(ctx, f)
-		})
-	})
+	f := findings{}
+	err := s.inTurns(ctx, s.churning(load{program: huge, mb: mb, percent: 100}, func(ctx context.Context, j *churning) error {
+		return j.followHuge(ctx, f)
+	}))
 	if err != nil {
 		return err
 	}
 	title := fmt.Sprintf("huge pages in %d MB a rank, %s", mb, atFirst)
-	if ours[atFirst].Min < hugePercent {
-		s.add(title, "%", ours[atFirst], "skipped: the kernel gives too few; see /sys/kernel/mm/transparent_hugepage/enabled")
+	if f[atFirst].Min < hugePercent {
+		s.add(title, "%", f[atFirst], "skipped: the kernel gives too few; see /sys/kernel/mm/transparent_hugepage/enabled")
 		return nil
 	}
-	s.add(title, "%", ours[atFirst], "")
+	s.add(title, "%", f[atFirst], "")
 	for _, moment := range []string{afterCheckpoints, afterRollback, onSpare, afterRestart} {
-		row := Row{Name: "  " + moment, Unit: "%", Sample: ours[moment], Bar: fmt.Sprintf(">= %g", hugePercent), Verdict: Met}
+		row := Row{Name: "  " + moment, Unit: "%", Sample: f[moment], Bar: fmt.Sprintf(">= %g", hugePercent), Verdict: Met}
 		if row.Sample.Median < hugePercent {
 			row.Verdict = Missed
-		}
-		if row.Note = Release + ": " + s.broken[Release]; theirs[moment].N > 0 {
-			row.Note = fmt.Sprintf("%s: %.0f %%", Release, theirs[moment].Median)
 		}
 		s.list = append(s.list, row)
 	}

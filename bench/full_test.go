@@ -75,30 +75,22 @@ func TestFiguresOfFullParts(t *testing.T) {
 	}
 }
 
-// A missing Slurm and a release that fails are notes, not errors.
+// A missing Slurm and a rival that does not run are notes, not errors.
 func TestMissingReferences(t *testing.T) {
-	s := &speed{rounds: 1, broken: map[string]string{}, Suite: &Suite{
-		Lam: "new", ReleaseLam: "old", dir: t.TempDir(),
+	s := &speed{rounds: 1, broken: map[string]string{criuName: "failed: too many open files"}, Suite: &Suite{
+		dir:       t.TempDir(),
 		WithSlurm: func(func(string, []string)) error { return errors.New("none\nanswers") },
 	}}
-	ours, theirs, err := s.withRelease(t.Context(), func(lam string, f findings) turn {
-		return func(context.Context, string) error {
-			if lam == "old" {
-				return errors.New("too many open files")
-			}
-			f.add("lost", 0)
-			return nil
-		}
-	})
-	s.add("lost", "s", ours["lost"], "")
-	s.rival(Release, ours["lost"], theirs["lost"], 0.5, "")
+	lost := Summarize([]float64{0})
+	s.add("lost", "s", lost, "")
+	s.rival(criuName, lost, Sample{}, 0.5, "")
 	var md strings.Builder
-	if err := errors.Join(err, s.srun(t.Context(), 10), Write(&md, Result{speed: s.list}, Markdown)); err != nil {
+	if err := errors.Join(s.srun(t.Context(), 10), Write(&md, Result{speed: s.list}, Markdown)); err != nil {
 		t.Fatal(err)
 	}
 	_, got, _ := strings.Cut(md.String(), "|---|---|---|---|\n")
 	if d := cmp.Diff(`| lost | 0 s |  |  |
-| – release 0.3 | failed: too many open files |  |  |
+| – CRIU | failed: too many open files |  |  |
 | stall of 10 MB under lam sbatch and srun | skipped: none answers |  |  |
 `, got); d != "" {
 		t.Error(d)

@@ -11,8 +11,8 @@ import (
 
 // rollbackLoad is a job whose rollback can be timed. The rank that is lost is tiny, and files are not
 // rolled back, or memory would be restored unseen during the wait for the fence.
-func rollbackLoad(lam string, mb, percent int) load {
-	return load{lam: lam, mb: mb, percent: percent, secondMB: 1, flags: []string{"--files", "seek"}}
+func rollbackLoad(mb, percent int) load {
+	return load{mb: mb, percent: percent, secondMB: 1, flags: []string{"--files", "seek"}}
 }
 
 // rollBack takes a checkpoint and loses the second rank. It returns the bill of the recovery.
@@ -35,7 +35,7 @@ func (j *churning) rollBack(ctx context.Context) (map[string]float64, error) {
 func (s *speed) rollback(ctx context.Context, mb int) error {
 	type times struct{ whole, pages Sample }
 	timed := func(percent int, t *times) turn {
-		return s.churning(rollbackLoad("", mb, percent), func(ctx context.Context, j *churning) error {
+		return s.churning(rollbackLoad(mb, percent), func(ctx context.Context, j *churning) error {
 			bill, err := j.rollBack(ctx)
 			t.whole.Add(bill["rollback"])
 			t.pages.Add(bill["pages"])

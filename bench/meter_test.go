@@ -109,8 +109,7 @@ func TestAccounts(t *testing.T) {
 		{batchAccount, `[{"checkpoint":{"epoch":3},"cost_ns":2000000}]`, account{3, 2 * time.Millisecond}},
 		{batchAccount, `[]`, account{}},
 		{clusterAccount, `{"epoch":2}`, account{epoch: 2}},
-		{clusterAccount, `{"epoch":2,"pace":{"cost_ms":900}}`, account{2, 900 * time.Millisecond}},
-		{clusterAccount, `{"epoch":2,"cost_ms":1.5,"cost_epoch":2,"pace":{"cost_ms":900}}`, account{2, 1500 * time.Microsecond}},
+		{clusterAccount, `{"epoch":2,"cost_ms":1.5,"cost_epoch":2}`, account{2, 1500 * time.Microsecond}},
 		{clusterAccount, `{"epoch":2,"cost_ms":1.5,"cost_epoch":1}`, account{epoch: 2}},
 		{clusterAccount, `no job`, account{}},
 	} {
@@ -137,23 +136,22 @@ func TestLaterCheckpoints(t *testing.T) {
 }
 
 func TestCostVerdicts(t *testing.T) {
-	figures := func(lost, faults, copies float64, estimate ...float64) findings {
+	figures := func(faults, copies float64, estimate ...float64) findings {
 		return findings{
-			lostWork: Summarize([]float64{lost}), longestStep: Summarize([]float64{1}), pageFaults: Summarize([]float64{faults}),
-			copiesHeld: Summarize([]float64{copies}), estimated: Summarize(estimate),
+			pageFaults: Summarize([]float64{faults}), copiesHeld: Summarize([]float64{copies}), estimated: Summarize(estimate),
 		}
 	}
 	for name, c := range map[string]struct {
 		ours findings
 		want string
 	}{
-		"at the targets":  {figures(1, 0.05, 1.1, 0.7), "met met met met"},
-		"beyond them":     {figures(1.1, 0.06, 2, 0.69), "missed missed missed missed"},
-		"a high estimate": {figures(1, 0, 0, 1.6), "met met met missed"},
-		"no estimate":     {figures(1, 0, 0), "met met met missed"},
+		"at the targets":  {figures(0.05, 1.1, 0.7), "met met met"},
+		"beyond them":     {figures(0.06, 2, 0.69), "missed missed missed"},
+		"a high estimate": {figures(0, 0, 1.6), "met met missed"},
+		"no estimate":     {figures(0, 0), "met met missed"},
 	} {
-		s := new(speed)
-		costs{s, c.ours, figures(2, 1, 2, 0.2)}.rewriting("here", nodeLossBar)
+		s := new(rows)
+		costs{s, c.ours}.rewriting("here")
 		var verdicts []string
 		for _, row := range s.list {
 			verdicts = append(verdicts, strings.Fields(row.Verdict)...)

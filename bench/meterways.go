@@ -3,7 +3,6 @@ package bench
 // The ways in which a job runs on the meter.
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -142,35 +141,34 @@ func batchAccount(listed string) (account, error) {
 	return account{jobs[0].Checkpoint.Epoch, jobs[0].Cost}, nil
 }
 
-// clusterAccount reads the JSON of lam job. SwitchRelease gives a cost only with the interval that it has changed for it.
+// clusterAccount reads the JSON of lam job.
 func clusterAccount(shown string) (account, error) {
 	var d struct {
 		Epoch     job.Epoch
 		CostMS    float64   `json:"cost_ms"`
 		CostEpoch job.Epoch `json:"cost_epoch"`
-		Pace      job.Pace
 	}
 	if err := json.Unmarshal([]byte(shown), &d); err != nil {
 		return account{}, fmt.Errorf("lam job: %w", err)
 	}
-	if d.CostEpoch != 0 && d.CostEpoch != d.Epoch { // the newest has no estimate yet
+	if d.CostEpoch != d.Epoch { // the newest has no estimate yet
 		return account{epoch: d.Epoch}, nil
 	}
-	return account{d.Epoch, time.Duration(cmp.Or(d.CostMS, d.Pace.CostMS) * float64(time.Millisecond))}, nil
+	return account{d.Epoch, time.Duration(d.CostMS * float64(time.Millisecond))}, nil
 }
 
 // stepCluster is a local cluster with a node for each rank.
 type stepCluster struct {
-	lam, network string
-	spares       int
-	warm         bool     // the spare is kept warm in any case
-	flags        []string // of lam run
+	lam    string
+	spares int
+	warm   bool     // the spare is kept warm in any case
+	flags  []string // of lam run
 }
 
 // inCluster runs the job under lam run, on a new cluster. The first of its roots are the nodes, in their order.
 func (j stepJob) inCluster(on stepCluster, do func(context.Context, *metered, *Cluster) error) turn {
 	return j.turn(func(ctx context.Context, m *metered, work string) (err error) {
-		c, err := Boot(ctx, BootOptions{Lam: on.lam, Dir: m.dir, Nodes: stepRanks, Spares: on.spares, Slots: 1, Network: on.network})
+		c, err := Boot(ctx, BootOptions{Lam: on.lam, Dir: m.dir, Nodes: stepRanks, Spares: on.spares, Slots: 1, Network: job.NetworkHost})
 		if err != nil {
 			return err
 		}

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/local"
 )
 
@@ -34,7 +33,7 @@ func (p networkPart) quiet(ctx context.Context, _ int) error {
 	}
 	counted := func(count int, f findings) turn {
 		words := []string{s.path(sockets), strconv.Itoa(count)}
-		return s.ticking(load{network: job.NetworkHost}, 2*pairs, pairs, words, func(ctx context.Context, j *churning) error {
+		return s.ticking(load{}, 2*pairs, pairs, words, func(ctx context.Context, j *churning) error {
 			for i, moment := range moments {
 				if i == len(moments)-1 {
 					_, err := j.restarted(ctx)

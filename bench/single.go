@@ -73,7 +73,7 @@ func (s *speed) durable(ctx context.Context, mb int) error {
 	var ours times
 	var dd Sample
 	theirs := make([]times, len(rivals()))
-	turns := []turn{timed(lamProc("lampause", s.Lam), &ours), func(ctx context.Context, dir string) error {
+	turns := []turn{timed(lamProc(s.Lam), &ours), func(ctx context.Context, dir string) error {
 		took, err := ddSeconds(ctx, dir, mb)
 		dd.Add(took)
 		return err
@@ -97,7 +97,7 @@ func (s *speed) durable(ctx context.Context, mb int) error {
 // inPlace compares a rollback with a restart, each from an image that was just written.
 func (s *speed) inPlace(ctx context.Context, mb int) error {
 	var rollback, restart Sample
-	c := lamProc("lampause", s.Lam)
+	c := lamProc(s.Lam)
 	err := s.inTurns(ctx, s.on(c, mb, heapChanges, func(ctx context.Context, p *subject) error {
 		if _, err := p.checkpoint(ctx); err != nil {
 			return err
@@ -132,34 +132,6 @@ func (s *speed) inPlace(ctx context.Context, mb int) error {
 	return nil
 }
 
-// Baseline is the commit of the release whose processor time the part "cpu" compares with.
-const Baseline = "88cbb015"
-
-// cpu compares the processor time of a checkpoint with that of Baseline. The process rests, so all
-// the time that it and its forks take is the checkpoint's.
-func (s *speed) cpu(ctx context.Context, mb int) error {
-	timed := func(lam string, seconds *Sample) turn {
-		return s.on(lamProc("lampause", lam, "GODEBUG=cpu.sha=off"), mb, 0, func(ctx context.Context, p *subject) error {
-			took, err := p.checkpoint(ctx)
-			seconds.Add(took.cpu.Seconds())
-			return err
-		})
-	}
-	var ours, theirs Sample
-	turns := []turn{timed(s.Lam, &ours)}
-	if s.BaselineLam != "" {
-		turns = append(turns, timed(s.BaselineLam, &theirs))
-	} else {
-		s.broken[Baseline] = "not at hand: -baseline names its lam"
-	}
-	if err := s.inTurns(ctx, turns...); err != nil {
-		return err
-	}
-	s.add(fmt.Sprintf("processor time of a checkpoint of %d MB", mb), "s", ours, "without SHA instructions")
-	s.rival(Baseline, ours, theirs, cpuBar, "")
-	return nil
-}
-
 // cold compares a restart from an image that is not cached with reading the same files.
 func (s *speed) cold(ctx context.Context, mb int) error {
 	restart := func(ctx context.Context, p *subject, seconds *Sample) error {
@@ -175,7 +147,7 @@ func (s *speed) cold(ctx context.Context, mb int) error {
 	}
 	var ours, reading Sample
 	theirs := make([]Sample, len(rivals()))
-	turns := []turn{s.on(lamProc("lampause", s.Lam), mb, heapChanges, func(ctx context.Context, p *subject) error {
+	turns := []turn{s.on(lamProc(s.Lam), mb, heapChanges, func(ctx context.Context, p *subject) error {
 		if err := p.vacate(ctx); err != nil {
 			return err
 		}

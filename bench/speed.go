@@ -16,12 +16,11 @@ import (
 
 // SpeedParts names the parts of a Suite that compare programs of real size with what the disk and
 // the network can do. They run after AllParts, in this order. The part "speed" is all of them.
-const SpeedParts = "durable cpu cold rollback stalls spare move files tap"
+const SpeedParts = "durable cold rollback stalls spare move files tap"
 
 // Targets of SpeedParts: ratios, unless they have a unit. Those of "files" are in files.go.
 const (
 	durableBar  = 1.15
-	cpuBar      = 0.25
 	coldBar     = 1.2
 	rollbackBar = 0.1
 	spareBar    = 2.0
@@ -65,28 +64,26 @@ func (p speedPart) sizes(s *Suite) []int {
 
 func (s *speed) parts() map[string]speedPart {
 	return map[string]speedPart{
-		"durable":   {run: s.durable, memory: 3, disk: 2},
-		"cpu":       {run: s.cpu, memory: 3, disk: 2},
-		"cold":      {run: s.cold, memory: 3, disk: 2},
-		"rollback":  {run: s.rollback, memory: 4, disk: 4},
-		"stalls":    {run: s.stalls, memory: 6, disk: 7},
-		"spare":     {run: s.spare, once: true, memory: 6, disk: 7},
-		"move":      {run: s.move, memory: 6, disk: 11},
-		"files":     {run: s.files, once: true},
-		"resumed":   {run: resumedPart{s}.run, once: true},
-		"tap":       {run: s.tap, once: true},
-		"steps":     {run: networkPart{s}.steps, once: true},
-		"connects":  {run: networkPart{s}.connects, once: true},
-		"quiet":     {run: networkPart{s}.quiet, once: true},
-		"widestall": {run: networkPart{s}.wideStall, once: true},
-		"inplace":   {run: s.inPlace, memory: 3, disk: 2},
-		"srun":      {run: s.srun, once: true, most: 1500, memory: 3},
-		"wide":      {run: s.wide, once: true},
-		"idle":      {run: s.idle, once: true},
-		"crowd":     {run: s.crowd, once: true},
-		"huge":      {run: s.huge, once: true, most: 256, memory: 6, disk: 7},
-		"serial":    {run: s.serial, once: true, memory: 3, disk: 3},
-		LAMMPSPart:  {run: lammpsPart{s}.run, once: true},
+		"durable":  {run: s.durable, memory: 3, disk: 2},
+		"cold":     {run: s.cold, memory: 3, disk: 2},
+		"rollback": {run: s.rollback, memory: 4, disk: 4},
+		"stalls":   {run: s.stalls, memory: 6, disk: 7},
+		"spare":    {run: s.spare, once: true, memory: 6, disk: 7},
+		"move":     {run: s.move, memory: 6, disk: 11},
+		"files":    {run: s.files, once: true},
+		"resumed":  {run: resumedPart{s}.run, once: true},
+		"tap":      {run: s.tap, once: true},
+		"steps":    {run: networkPart{s}.steps, once: true},
+		"connects": {run: networkPart{s}.connects, once: true},
+		"quiet":    {run: networkPart{s}.quiet, once: true},
+		"inplace":  {run: s.inPlace, memory: 3, disk: 2},
+		"srun":     {run: s.srun, once: true, most: 1500, memory: 3},
+		"wide":     {run: s.wide, once: true},
+		"idle":     {run: s.idle, once: true},
+		"crowd":    {run: s.crowd, once: true},
+		"huge":     {run: s.huge, once: true, most: 256, memory: 6, disk: 7},
+		"serial":   {run: s.serial, once: true, memory: 3, disk: 3},
+		LAMMPSPart: {run: lammpsPart{s}.run, once: true},
 
 		"cost-meter":   {run: costPart{s}.calibrate, cost: true, memory: 2, disk: 2},
 		"cost-node":    {run: costPart{s}.node, cost: true, memory: 5, disk: 7},
@@ -101,8 +98,8 @@ func (s *speed) parts() map[string]speedPart {
 	}
 }
 
-// Wants reports whether a part is among those that Run measures.
-func (s *Suite) Wants(part string) bool {
+// wants reports whether a part is among those that Run measures.
+func (s *Suite) wants(part string) bool {
 	if part == "lost" {
 		part = "cost-cluster"
 	}
@@ -114,7 +111,7 @@ func (s *Suite) Wants(part string) bool {
 
 // wanted returns those of some parts that are asked for.
 func (s *Suite) wanted(parts string) []string {
-	return slices.DeleteFunc(strings.Fields(parts), func(p string) bool { return !s.Wants(p) })
+	return slices.DeleteFunc(strings.Fields(parts), func(p string) bool { return !s.wants(p) })
 }
 
 // room is what a machine has free, in MB.
@@ -160,7 +157,7 @@ func (s *speed) check() error {
 		p := s.parts()[name]
 		err = cmp.Or(err, r.fits(name, p, slices.Max(p.sizes(s.Suite))))
 	}
-	if s.Wants("files") {
+	if s.wants("files") {
 		err = cmp.Or(err, s.checkFiles(r))
 	}
 	if err != nil {
@@ -221,10 +218,10 @@ func (s *speed) inTurns(ctx context.Context, turns ...turn) error {
 
 func (s *speed) take(ctx context.Context, t turn) error {
 	limit := turnLimit
-	if s.Wants(LAMMPSPart) {
+	if s.wants(LAMMPSPart) {
 		limit += 2 * s.LAMMPSTime
 	}
-	if s.Wants(wholeJobPart) {
+	if s.wants(wholeJobPart) {
 		limit += s.CostTime
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no end after %v", limit))

@@ -145,12 +145,12 @@ func TestSpeedParts(t *testing.T) {
 		t.Fatal(err)
 	}
 	lam := filepath.Join(bin, "lam")
-	parts, want := "durable cpu cold move", 5
+	parts, want := "durable cold move", 4
 	if tier.Turn(t, "the other parts") {
-		parts, want = SpeedParts, 11
+		parts, want = SpeedParts, 10
 	}
 	s := &Suite{
-		Lam: lam, BaselineLam: lam, Rounds: 1, SizesMB: []int{20}, Parts: strings.Fields(parts),
+		Lam: lam, Rounds: 1, SizesMB: []int{20}, Parts: strings.Fields(parts),
 		FilesOnly: []string{"appends", "creates"}, FilesScale: 0.01,
 	}
 	r, err := s.Run(t.Context())

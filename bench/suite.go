@@ -29,11 +29,9 @@ type Suite struct {
 	Parts   []string // of AllParts, FabricPart, SpeedParts and FullParts; empty: all. LAMMPSPart must be named
 	Log     zerolog.Logger
 
-	SizesMB     []int  // memory of a rank in SpeedParts; empty: 250 and 2500
-	BaselineLam string // the lam program of Baseline; "": there is none to compare with
+	SizesMB []int // memory of a rank in SpeedParts; empty: 250 and 2500
 
 	// Of FullParts and LAMMPSPart.
-	ReleaseLam     string        // the lam program of Release; "": there is none to compare with
 	PerNode        int           // ranks a node; 0: 64
 	LAMMPSTime     time.Duration // of one run; 0: 20 minutes
 	LAMMPSInterval time.Duration // between its checkpoints; 0: the default of lam sbatch
@@ -44,10 +42,9 @@ type Suite struct {
 
 	// Of the parts "hostnet", "default" and "cost-job". WithNodes is WithSlurm for nodes with links of their own, which
 	// LAMMPSPart prefers.
-	WithNodes        func(do func(Nodes)) error
-	SwitchReleaseLam string // the lam program of SwitchRelease; "": there is none to compare with
+	WithNodes func(do func(Nodes)) error
 
-	// Of the parts "cost", which compares with SwitchRelease too, "default" and "cost-job".
+	// Of the parts "cost", "default" and "cost-job".
 	CostMB   int           // memory of a rank; 0: 500
 	CostTime time.Duration // for which "cost-job" watches its job; 0: 20 minutes
 

@@ -6,8 +6,6 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
-
-	"github.com/lampause/lampause/internal/host/version"
 )
 
 // Formats of Write.
@@ -48,19 +46,10 @@ func (r Result) where() string {
 	return fmt.Sprintf("%d ranks, %v", r.Ranks, r.Machine)
 }
 
-// printedRows name releases by their numbers. JSON keeps the commits, by which stored results are looked up.
-func (r Result) printedRows() []Row {
-	rows := r.Rows()
-	for i, x := range rows {
-		rows[i].Name, rows[i].Note = version.Numbered(x.Name), version.Numbered(x.Note)
-	}
-	return rows
-}
-
 func writeTable(w io.Writer, r Result) error {
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	_, _ = fmt.Fprintf(t, "%s\n\nMEASUREMENT\tUNIT\tMEDIAN\tMIN\tMAX\tN\tBAR\tVERDICT\tNOTE\n", r.where()) // kept for Flush
-	for _, x := range r.printedRows() {
+	for _, x := range r.Rows() {
 		s := x.Sample
 		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n",
 			x.Name, x.Unit, s.figure(s.Median), s.figure(s.Min), s.figure(s.Max), s.N, x.Bar, x.Verdict, x.Note)
@@ -73,7 +62,7 @@ func writeTable(w io.Writer, r Result) error {
 func writeMarkdown(w io.Writer, r Result) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s. Medians (minimum to maximum, number of runs).\n\n| what | measured | bar | verdict |\n|---|---|---|---|\n", r.where())
-	for _, x := range r.printedRows() {
+	for _, x := range r.Rows() {
 		name := x.Name
 		if part, ok := strings.CutPrefix(name, "  "); ok {
 			name = "– " + part

@@ -22,7 +22,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/bench"
-	"github.com/lampause/lampause/internal/host/version"
 )
 
 func main() { os.Exit(run()) }
@@ -43,10 +42,7 @@ func run() int {
 		}
 		return nil
 	})
-	flag.StringVar(&s.BaselineLam, "baseline", "", "the lam `program` of "+version.Numbered(bench.Baseline)+", or its directory, for the part cpu (default: built from git, once)")
-	flag.StringVar(&s.ReleaseLam, "release", "", "the lam `program` of "+version.Numbered(bench.Release)+", or its directory, for the parts of full (default: likewise)")
-	flag.StringVar(&s.SwitchReleaseLam, "switch-release", "", "the lam `program` of "+version.Numbered(bench.SwitchRelease)+", or its directory, for the parts widestall and cost (default: likewise)")
-	flag.IntVar(&s.PerNode, "ppn", 64, "`ranks` a node in the parts wide, widestall and serial; crowd has twice as many")
+	flag.IntVar(&s.PerNode, "ppn", 64, "`ranks` a node in the parts wide and serial; crowd has twice as many")
 	flag.DurationVar(&s.LAMMPSTime, "lammps-time", 20*time.Minute, "length of one run in the part "+bench.LAMMPSPart)
 	flag.DurationVar(&s.LAMMPSInterval, "lammps-interval", 0, "time between the checkpoints of LAMMPS (default: that of lam sbatch)")
 	flag.IntVar(&s.CostMB, "cost-mb", 500, "memory of a rank in the parts of cost, in default and in cost-job, `MB`")
@@ -58,7 +54,7 @@ func run() int {
 	flag.IntVar(&s.MB, "mb", 500, "memory of all ranks together for stall and recovery, MB")
 	flag.StringVar(&kernels, "kernels", bench.DefaultKernels, "NAS kernels that are compared")
 	flag.StringVar(&parts, "parts", "", "what to measure, of: "+bench.AllParts+" "+bench.FabricPart+" speed, which is "+bench.SpeedParts+
-		"; full, which is durable "+bench.FullParts+"; hostnet, which is steps connects quiet widestall; "+
+		"; full, which is durable "+bench.FullParts+"; hostnet, which is steps connects quiet; "+
 		"cost, which is cost-meter cost-node cost-cluster cost-few cost-idle cost-growth cost-rivals cost-move; "+
 		"ofi; default; cost-job; resumed; "+bench.LAMMPSPart+" (default: all but the last five)")
 	flag.StringVar(&format, "o", bench.Table, "what to print: table, md or json")
@@ -94,17 +90,6 @@ func words(list string) []string {
 func measure(ctx context.Context, s *bench.Suite, format, out string) error {
 	if err := bench.Write(io.Discard, bench.Result{}, format); err != nil { // before all the work
 		return err
-	}
-	var err error
-	if s.BaselineLam, err = earlier(ctx, s, bench.Baseline, s.BaselineLam, "cpu"); err != nil {
-		return fmt.Errorf("-baseline: %w", err)
-	}
-	if s.ReleaseLam, err = earlier(ctx, s, bench.Release, s.ReleaseLam, "wide", "idle", "huge"); err != nil {
-		return fmt.Errorf("-release: %w", err)
-	}
-	if s.SwitchReleaseLam, err = earlier(ctx, s, bench.SwitchRelease, s.SwitchReleaseLam,
-		"widestall", "cost-node", "cost-cluster", "cost-few", "cost-idle", "cost-growth"); err != nil {
-		return fmt.Errorf("-switch-release: %w", err)
 	}
 	result, failed := s.Run(ctx)
 	if result.Ranks == 0 {

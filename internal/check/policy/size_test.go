@@ -50,7 +50,7 @@ func TestSizes(t *testing.T) {
 func TestMethods(t *testing.T) {
 	larger := map[string]int{
 		"batch/internal/rerun/replay.History": 69,
-		"bench.speed":                         80,
+		"bench.speed":                         78,
 		"internal/proc.Frozen":                202,
 		"internal/state/fdkind.Inventory":     65,
 		"journal.Journal":                     89,
