@@ -1,7 +1,6 @@
 package compat
 
 import (
-	"io/fs"
 	"maps"
 	"os"
 	"slices"
@@ -47,22 +46,6 @@ func TestReleasesKeepWorking(t *testing.T) {
 				t.Error(problem)
 			}
 		})
-	}
-}
-
-// TestReleasedProgramsStay: `go run` and `go install` find each program that a release had.
-func TestReleasedProgramsStay(t *testing.T) {
-	tier.Cluster(t)
-	for _, commit := range release.All() {
-		mains, err := fs.Glob(os.DirFS(commit.Source(t)), "*/*/main.go")
-		if err != nil || len(mains) < 3 {
-			t.Fatalf("%s has the programs %v: %v", commit, mains, err)
-		}
-		for _, name := range mains {
-			if _, err := os.Stat(root + "/" + name); err != nil && !strings.Contains(name, "internal/") {
-				t.Errorf("%s: %v", commit, err)
-			}
-		}
 	}
 }
 

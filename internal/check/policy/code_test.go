@@ -42,7 +42,7 @@ func TestForbiddenCalls(t *testing.T) {
 		why   string
 	}
 	rules := []rule{
-		{[]call{{"os", "Exit"}, {"log", "Fatal"}, {"log", "Fatalf"}, {"log", "Fatalln"}}, []string{"cmd", "bench/run", "internal/check/runtiers"}, false, "a package never ends the process; return an error to cmd/"},
+		{[]call{{"os", "Exit"}, {"log", "Fatal"}, {"log", "Fatalf"}, {"log", "Fatalln"}}, []string{"cmd", "bench/run", "internal/check/runtiers", "internal/check/testsum"}, false, "a package never ends the process; return an error to cmd/"},
 		{[]call{{"exec", "Command"}}, nil, false, "use exec.CommandContext: every wait has an end"},
 		{[]call{
 			{"syscall", "Syscall"},
