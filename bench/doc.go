@@ -3,7 +3,7 @@
 // memory size and dirty rate, others that time messages, files and their own pauses (bench/mpi), a
 // Cluster, the own launchers of MPICH and Open MPI (Library), and statistics. Suite
 // compares the runtime with its performance targets (./run bench); the packages below are
-// lam bench.
+// lam bench, whose commands are in cmd/lam-bench.
 //
 // Everything runs through the same commands that users type; only power-offs and
 // the CPU time of daemons use lamd/local. It refuses to measure with more ranks

@@ -1,7 +1,9 @@
 package cmdline
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 
@@ -12,6 +14,22 @@ import (
 	"github.com/lampause/lampause/internal/usertext/nearest"
 	"github.com/lampause/lampause/job"
 )
+
+// ExitInterrupted is the code of a command that was ended by Ctrl-C, the same as if the signal had
+// killed it.
+const ExitInterrupted = 130
+
+// ReportError prints the error of a command as one line, unless it is silent, and returns the exit code.
+func ReportError(stderr io.Writer, err error) int {
+	if err == nil {
+		return 0
+	}
+	var quiet interface{ Silent() bool }
+	if !errors.As(err, &quiet) || !quiet.Silent() {
+		_, _ = fmt.Fprintf(stderr, "lam: %v\n", err)
+	}
+	return apierror.ExitCode(err)
+}
 
 // WithExit attaches the exit code that the command should end with. With a nil
 // err the command ends with code and prints nothing more.

@@ -58,11 +58,8 @@ func (s *Settings) Lamd() (string, error) {
 		}
 		return p, nil
 	}
-	exe, err := os.Executable()
+	exe, err := findSelf()
 	if err != nil {
-		return "", fmt.Errorf("find lamd: %w", err)
-	}
-	if exe, err = filepath.EvalSymlinks(exe); err != nil {
 		return "", fmt.Errorf("find lamd: %w", err)
 	}
 	p := filepath.Join(filepath.Dir(exe), "lamd")

@@ -20,28 +20,38 @@ func probeCommands(t *testing.T, dir string, pkgs []*packages.Package) set {
 	tmp := t.TempDir()
 	added := map[string]string{}
 	for probe, function := range map[string]string{"lam": "newRoot", "mpirun": "lamOptions"} {
-		i := slices.IndexFunc(pkgs, func(p *packages.Package) bool { return p.Types.Scope().Lookup(function) != nil })
+		i := slices.IndexFunc(pkgs, func(p *packages.Package) bool {
+			return p.Types.Scope().Lookup(function) != nil && !under(p, "cmd/lam-bench")
+		})
 		if i < 0 {
 			t.Fatalf("no package in %s has %s, by which the parser of %s is found", dir, function, probe)
 		}
 		source := "package " + pkgs[i].Name + "\n" + read(t, "testdata/"+probe+".probe")
 		added[filepath.Join(pkgs[i].Dir, "compat_probe.go")] = write(t, tmp, probe+".go", source)
 	}
+	programs := []string{"./cmd/lam"}
+	if i := slices.IndexFunc(pkgs, func(p *packages.Package) bool { return under(p, "cmd/lam-bench/internal/cli") }); i >= 0 { // releases up to 0.5 lack it
+		source := "package cli\n" + read(t, "testdata/lam.probe")
+		added[filepath.Join(pkgs[i].Dir, "compat_probe.go")] = write(t, tmp, "lam-bench.go", source)
+		programs = append(programs, "./cmd/lam-bench")
+	}
 	overlay, err := json.Marshal(map[string]any{"Replace": added})
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), "go", "run", "-overlay", write(t, tmp, "overlay.json", string(overlay)))
-	cmd.Args = append(append(cmd.Args, buildFlags()...), "./cmd/lam")
-	cmd.Dir, cmd.Env, cmd.Stderr = dir, buildEnv(), t.Output()
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%v in %s: %v", cmd, dir, err)
-	}
 	found := set{}
-	for line := range strings.Lines(string(out)) {
-		if !strings.HasPrefix(line, "lam heir ") { // only the agents of its own build call it
-			found[strings.TrimSpace(line)] = true
+	for _, program := range programs {
+		cmd := exec.CommandContext(t.Context(), "go", "run", "-overlay", write(t, tmp, "overlay.json", string(overlay)))
+		cmd.Args = append(append(cmd.Args, buildFlags()...), program)
+		cmd.Dir, cmd.Env, cmd.Stderr = dir, buildEnv(), t.Output()
+		out, err := cmd.Output()
+		if err != nil {
+			t.Fatalf("%v in %s: %v", cmd, dir, err)
+		}
+		for line := range strings.Lines(string(out)) {
+			if !strings.HasPrefix(line, "lam heir ") { // only the agents of its own build call it
+				found[strings.TrimSpace(line)] = true
+			}
 		}
 	}
 	return found

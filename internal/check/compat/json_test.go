@@ -100,7 +100,7 @@ func (s *surface) addDocument(p *packages.Package, t types.Type) {
 
 // commandLine reports whether p holds commands of lam, in this tree or in a release.
 func commandLine(p *packages.Package) bool {
-	return under(p, "cmd/lam/internal/cli", "batch/internal/commands", "batch/internal/proctool", "internal/cmdline", "internal/cli")
+	return under(p, "cmd/lam/internal/cli", "cmd/lam-bench", "batch/internal/commands", "batch/internal/proctool", "internal/cmdline", "internal/cli")
 }
 
 func indirect(t types.Type) types.Type {

@@ -64,7 +64,7 @@ func TestForbiddenCalls(t *testing.T) {
 	for _, f := range source(t) {
 		f.calls(func(c call, pos token.Pos) {
 			for _, r := range rules {
-				if f.test && !r.tests || underAny(f.pkg, r.in) && !under(f.pkg, "cmd/lam/internal") {
+				if f.test && !r.tests || underAny(f.pkg, r.in) && !underAny(f.pkg, []string{"cmd/lam/internal", "cmd/lam-bench/internal"}) {
 					continue
 				}
 				for _, x := range r.calls {

@@ -185,7 +185,10 @@ func forbidden(from, to string) string {
 		return "nobody imports a command"
 	}
 	if under(to, "cmd/lam") && !under(from, "cmd/lam") {
-		return "the command line of lam, with its page and its figures, is in no other program"
+		return "the command line of lam is in no other program"
+	}
+	if under(to, "bench") && !underAny(from, []string{"bench", "cmd/lam-bench", "internal/check/e2e", "internal/check/figures"}) {
+		return "checkpoints copy lam, lamd and mpirun, so benchmarks are in lam-bench alone"
 	}
 	if to == "batch" && !under(from, "cmd/lam") {
 		return "the entry of batch is for lam alone"
@@ -316,6 +319,9 @@ func TestForbidden(t *testing.T) {
 		{"lamd/api", "mpirun", true},
 		{"internal/new", "lamd", true},
 		{"bench/scale", "scheduler", false},
+		{"cmd/lam/internal/cli", "bench", true},
+		{"internal/lamdmain", "bench/report", true},
+		{"cmd/lam-bench/internal/cli", "bench/eval", false},
 	} {
 		if got := forbidden(c.from, c.to) != ""; got != c.bad {
 			t.Errorf("%s imports %s: forbidden %v, want %v", c.from, c.to, got, c.bad)
@@ -357,7 +363,7 @@ func TestDependenciesStayInTheirPackage(t *testing.T) {
 		{"lukechampine.com/blake3", []string{"image"}},
 		{"github.com/zeebo/xxh3", []string{"image", "internal/state/bulk", "internal/stream", "mpirun"}},
 		{"github.com/klauspost/compress", []string{"image", "mpirun"}},
-		{"github.com/spf13/cobra", []string{"batch/internal/commands", "batch/internal/proctool", "internal/cmdline", "cmd/lam/internal/cli", "lamd", "mpirun"}},
+		{"github.com/spf13/cobra", []string{"batch/internal/commands", "batch/internal/proctool", "internal/cmdline", "cmd/lam/internal/cli", "cmd/lam-bench/internal/cli", "lamd", "mpirun"}},
 		{"github.com/pelletier/go-toml", []string{"internal/config", "cmd/lam/internal/cli", "lamd"}},
 		{"gonum.org/v1/gonum", []string{"bench"}},
 		{"gonum.org/v1/plot", []string{"bench/report"}},

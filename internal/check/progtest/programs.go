@@ -10,11 +10,11 @@ import (
 	"github.com/lampause/lampause/internal/host/companion"
 )
 
-// Programs puts lam, lamd and mpirun into dir, for every user: those of
+// Programs puts lam, lamd, mpirun and lam-bench into dir, for every user: those of
 // $LAM_BIN, which ./run test has just built, else they are built from the module
 // at root. The files of --fabric come only from $LAM_BIN.
 func Programs(ctx context.Context, root, dir string) error {
-	names := []string{"lam", "lamd", "mpirun"}
+	names := []string{"lam", "lamd", "mpirun", "lam-bench"}
 	bin := os.Getenv("LAM_BIN")
 	if bin == "" {
 		args := []string{"build", "-trimpath", "-buildvcs=false", "-o", dir + "/"}

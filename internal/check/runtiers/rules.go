@@ -28,7 +28,7 @@ var alwaysWithRace = []string{"lamd", "lamd/pod", "membership", "scheduler", "mp
 var concerns = map[string][]string{
 	"fabric/ packaging/libraries lamd/pod/fabric/ internal/host/companion/ internal/mpilib/ internal/rankenv/": {"internal/check/fabric *", "internal/check/e2e TestFabric*", "internal/check/e2e TestMPIResults*"},
 	"web/":                  {"internal/check/e2e TestWebPage"},
-	"bench/":                {"internal/check/e2e TestEvaluationOnHosts", "internal/check/e2e TestDemo"},
+	"bench/ cmd/lam-bench/": {"internal/check/e2e TestEvaluationOnHosts", "internal/check/e2e TestDemo"},
 	"packaging/monitoring/": {"lamd/metrics *"},
 	"packaging/rebuild internal/state/helper/": {"internal/check/e2e TestOldProgramIsBuiltAgain"},
 	"README.md docs/ examples/":                {"internal/check/e2e TestManualExamples"},

@@ -1,5 +1,6 @@
 // Package cli is the command line of lam: the root command and the commands
-// of a cluster's life. Package batch adds those for batch jobs. One App is made per invocation;
+// of a cluster's life. Package batch adds those for batch jobs, and the program lam-bench
+// has bench and demo. One App is made per invocation;
 // nothing in the package is global, and nothing but the streams of the App is written to.
 //
 // To add a command, write newX(a *App) *cobra.Command in a file of its own and
@@ -11,10 +12,7 @@ package cli
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
-	"github.com/lampause/lampause/internal/apierror"
 	"github.com/lampause/lampause/internal/cmdline"
 )
 
@@ -37,14 +35,9 @@ func (a *App) printer() printer { return printer{&a.Output} }
 // exit code.
 func (a *App) Run(ctx context.Context, args []string) int {
 	root := newRoot(a)
+	if cmd := findBenchCommand(root, args); cmd != nil {
+		return cmdline.ReportError(a.Stderr, cmd.RunE(cmd, args))
+	}
 	root.SetArgs(separateSubmitOptions(root, args))
-	err := root.ExecuteContext(ctx)
-	if err == nil {
-		return 0
-	}
-	var quiet interface{ Silent() bool }
-	if !errors.As(err, &quiet) || !quiet.Silent() {
-		_, _ = fmt.Fprintf(a.Stderr, "lam: %v\n", err)
-	}
-	return apierror.ExitCode(err)
+	return cmdline.ReportError(a.Stderr, root.ExecuteContext(ctx))
 }

@@ -37,10 +37,10 @@ func newAside(a *App) *cobra.Command {
 		if len(args) == 0 {
 			return nil
 		}
-		return exactly("JOB or DIR")(cmd, args)
+		return cmdline.Exactly("JOB or DIR")(cmd, args)
 	}
 	atLeastOne := func(cmd *cobra.Command, args []string) error {
-		return exactly("JOB or DIR")(cmd, args[:min(1, len(args))])
+		return cmdline.Exactly("JOB or DIR")(cmd, args[:min(1, len(args))])
 	}
 	cmd := &cobra.Command{
 		Use: "aside [JOB | DIR]", Short: "List, restore or remove data that rollbacks have set aside", Long: asideLong, Args: atMostOne, RunE: s.list,

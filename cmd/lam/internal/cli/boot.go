@@ -66,7 +66,7 @@ func newBoot(a *App) *cobra.Command {
 		Short:   "Start a cluster",
 		Long:    bootLong,
 		Example: "  lam boot -H h1,h2,h3,h4 --spares 1\n  lam boot --local 4 --spares 1",
-		Args:    exactly(),
+		Args:    cmdline.Exactly(),
 		RunE:    b.run,
 	}
 	f := cmd.Flags()
@@ -167,7 +167,7 @@ func newHalt(a *App) *cobra.Command {
 		Use:   "halt",
 		Short: "End the cluster and everything that runs on it",
 		Long:  haltLong,
-		Args:  exactly(),
+		Args:  cmdline.Exactly(),
 		RunE:  h.run,
 	}
 	cmd.Flags().BoolVar(&h.purge, "purge", false, "also remove the jobs' checkpoints, and the file journals that nothing else needs")
@@ -211,7 +211,7 @@ func newFail(a *App) *cobra.Command {
 		Use:   "fail NODE",
 		Short: "Power off a node of a local cluster",
 		Long:  failLong,
-		Args:  exactly("NODE"),
+		Args:  cmdline.Exactly("NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d, err := a.Dirs()
 			if err != nil {
@@ -231,7 +231,7 @@ func newRevive(a *App) *cobra.Command {
 		Long: `Boot a node of a local cluster that is down. It comes back with the next boot
 number and nothing but its state directory. Returns when all nodes with power
 list each other as alive.`,
-		Args: exactly("NODE"),
+		Args: cmdline.Exactly("NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d, err := a.Dirs()
 			if err != nil {

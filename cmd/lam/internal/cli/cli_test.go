@@ -67,6 +67,9 @@ func TestEveryCommandHasHelp(t *testing.T) {
 		if c.Short == "" || strings.HasSuffix(c.Short, ".") {
 			t.Errorf("%s: short help %q", c.Name(), c.Short)
 		}
+		if findBenchCommand(c.Root(), []string{c.Name()}) != nil {
+			continue // another program prints it: see TestPages
+		}
 		a, stdout, _ := testApp(nil)
 		if code := a.Run(t.Context(), []string{c.Name(), "--help"}); code != 0 || stdout.Len() == 0 {
 			t.Errorf("%s --help: exit code %d, %d bytes", c.Name(), code, stdout.Len())

@@ -96,7 +96,7 @@ func newDoctor(a *App) *cobra.Command {
 			if d.submit {
 				return nil
 			}
-			return exactly()(cmd, args)
+			return cmdline.Exactly()(cmd, args)
 		},
 		Example: "  lam doctor\n  lam doctor --submit --nodes=3 --ntasks-per-node=2 --account=mine\n  lam doctor -H h1,h2,h3\n  lam doctor -H h1,h2 --files /scratch",
 		RunE:    d.run,
@@ -170,7 +170,7 @@ func (d *doctorCommand) examineHere(ctx context.Context, c doctor.Config) (err e
 		verdicts, err = selftest.Run(ctx, append(c.Stage(stageSelfTest), "--wait", d.wait.String()), all, nil)
 	}
 	if ctx.Err() != nil {
-		return cmdline.WithExit(exitInterrupted, errors.New("interrupted"))
+		return cmdline.WithExit(cmdline.ExitInterrupted, errors.New("interrupted"))
 	}
 	if d.app.Format == cmdline.FormatJSON {
 		all = append(all, doctor.Facts(ctx, c)...)

@@ -59,7 +59,7 @@ func (d *doctorCommand) testSite(cmd *cobra.Command, options []string) error {
 func (d *doctorCommand) showSite(ctx context.Context, stage []string) error {
 	all, err := selftest.Run(ctx, stage, nil, d.app.Stderr)
 	if ctx.Err() != nil {
-		return cmdline.WithExit(exitInterrupted, errors.New("interrupted"))
+		return cmdline.WithExit(cmdline.ExitInterrupted, errors.New("interrupted"))
 	}
 	if err != nil {
 		return err

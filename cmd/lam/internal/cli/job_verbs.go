@@ -42,7 +42,7 @@ func newCheckpoint(a *App) *cobra.Command {
 		Use:   "checkpoint JOB",
 		Short: "Take a checkpoint of a job now",
 		Long:  checkpointLong,
-		Args:  exactly("JOB"),
+		Args:  cmdline.Exactly("JOB"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			w.word = args[0]
 			return a.withJob(cmd.Context(), w, orderBatchJob(cmd, cmdline.BatchJob.Checkpoint), func(c *control.Client, id job.ID) error {
@@ -100,7 +100,7 @@ func newSuspend(a *App) *cobra.Command {
 		Short: "Stop the ranks of a job where they are",
 		Long: `Pause the ranks of a job until "lam resume". They keep their memory and their nodes;
 no checkpoint is taken.`,
-		Args: exactly("JOB"),
+		Args: cmdline.Exactly("JOB"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withJob(cmd.Context(), jobWord{word: args[0]}, refuseBatchJob(args[0], "`lam vacate` stops it"), func(c *control.Client, id job.ID) error {
 				return c.Do(cmd.Context(), id, control.Suspend)
@@ -122,7 +122,7 @@ func newVacate(a *App) *cobra.Command {
 		Use:   "vacate JOB",
 		Short: "Checkpoint a job and free its nodes",
 		Long:  vacateLong,
-		Args:  exactly("JOB"),
+		Args:  cmdline.Exactly("JOB"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			w.word = args[0]
 			return a.withJob(cmd.Context(), w, orderBatchJob(cmd, cmdline.BatchJob.Vacate), func(c *control.Client, id job.ID) error {
@@ -150,7 +150,7 @@ func newKill(a *App) *cobra.Command {
 		Use:   "kill JOB",
 		Short: "End a job at once",
 		Long:  killLong,
-		Args:  exactly("JOB"),
+		Args:  cmdline.Exactly("JOB"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			w.word = args[0]
 			return a.withJob(cmd.Context(), w, orderBatchJob(cmd, cmdline.BatchJob.Kill), func(c *control.Client, id job.ID) error {

@@ -36,7 +36,7 @@ func newPrivate(a *App) *cobra.Command {
 		Use:    private.Command,
 		Short:  "Hold a cluster for one job of mpirun",
 		Hidden: true,
-		Args:   exactly(),
+		Args:   cmdline.Exactly(),
 		RunE:   func(cmd *cobra.Command, _ []string) error { return a.holdPrivate(cmd.Context()) },
 	}
 }

@@ -54,7 +54,7 @@ func newRestart(a *App) *cobra.Command {
 		Short:   "Start an ended or vacated job again from its images",
 		Long:    restartLong,
 		Example: "  lam restart 3\n  lam restart 3@12\n  lam restart /scratch/me/run7",
-		Args:    exactly("JOB[@EPOCH] or DIR[@EPOCH]"),
+		Args:    cmdline.Exactly("JOB[@EPOCH] or DIR[@EPOCH]"),
 		RunE:    r.run,
 	}
 	cmd.Flags().BoolVar(&r.attach, "attach", false, "show the job's output and end with its exit code, as mpirun does")

@@ -53,7 +53,7 @@ func resumeSuspended(cmd *cobra.Command, a *App, word string, args []string) err
 			}
 			return cmdline.FlagError(cmd, err)
 		}
-		if err := exactly("JOB")(cmd, cmd.Flags().Args()); err != nil {
+		if err := cmdline.Exactly("JOB")(cmd, cmd.Flags().Args()); err != nil {
 			return err
 		}
 		if err := c.Do(cmd.Context(), id, control.Resume); err != nil {

@@ -38,7 +38,7 @@ func newAttach(a *App) *cobra.Command {
 		Use:   "attach JOB",
 		Short: "Take over the output and the signals of a running job",
 		Long:  attachLong,
-		Args:  exactly("JOB"),
+		Args:  cmdline.Exactly("JOB"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withJob(cmd.Context(), jobWord{word: args[0]}, refuseBatchJob(args[0], "its output is in its log"), func(_ *control.Client, id job.ID) error {
 				return a.attach(cmd.Context(), id, o)

@@ -13,7 +13,7 @@ func newVersion(p printer) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Print the version",
-		Args:  exactly(),
+		Args:  cmdline.Exactly(),
 		RunE: func(*cobra.Command, []string) error {
 			v := version.Build()
 			if p.Format == cmdline.FormatJSON {
@@ -31,7 +31,7 @@ func newCompletion(p printer) *cobra.Command {
 		Short:     "Print a completion script for bash, zsh or fish",
 		Example:   "  source <(lam completion bash)",
 		ValidArgs: []string{"bash", "zsh", "fish"},
-		Args:      exactly("SHELL"),
+		Args:      cmdline.Exactly("SHELL"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			root := cmd.Root()
 			switch args[0] {

@@ -28,7 +28,7 @@ func newEvents(a *App) *cobra.Command {
 		Long: `Print what happened in the cluster, oldest first: one line per event, with
 -o wide all parts of its durations, with -o json one JSON object per line.
 docs/events.md describes them.`,
-		Args: exactly(),
+		Args: cmdline.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if of != "" {
 				if err := a.withJob(cmd.Context(), jobWord{word: of}, refuseBatchJob(of, "`lam job` shows its runs"), func(_ *control.Client, id job.ID) error {

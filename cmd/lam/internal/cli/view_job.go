@@ -45,7 +45,7 @@ func newJob(a *App) *cobra.Command {
 			if len(args) == 0 {
 				return nil
 			}
-			return exactly("JOB")(cmd, args)
+			return cmdline.Exactly("JOB")(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {

@@ -58,7 +58,7 @@ func newJobs(a *App) *cobra.Command {
 		Use:   "jobs",
 		Short: "List your batch jobs, and the jobs of the cluster",
 		Long:  jobsLong,
-		Args:  exactly(),
+		Args:  cmdline.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := a.Client()
 			if err != nil {

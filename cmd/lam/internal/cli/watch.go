@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
 	"github.com/lampause/lampause/internal/wait"
 )
@@ -26,7 +27,7 @@ const watchHelp = "print the list again whenever it changes, until Ctrl-C"
 // listing completes a command that shows what a lamd reports, and has no arguments.
 func listing[T any](a *App, cmd *cobra.Command, ask func(*control.Client, context.Context) (T, error), show func(printer, T) error) *cobra.Command {
 	var watch bool
-	cmd.Args = exactly()
+	cmd.Args = cmdline.Exactly()
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := a.Client()
 		if err != nil {

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"os"
@@ -27,7 +26,7 @@ func newWeb(a *App) *cobra.Command {
 		Use:   "web",
 		Short: "Show the cluster and its jobs in a browser",
 		Long:  webLong,
-		Args:  exactly(),
+		Args:  cmdline.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if port < 0 || port > 65535 {
 				return cmdline.Usage("--port %d: not a port", port)
@@ -68,25 +67,4 @@ func wayHere(connection string, ln net.Listener) string {
 		host = ends[2]
 	}
 	return fmt.Sprintf("ssh -N -L %d:127.0.0.1:%d %s", at.Port, at.Port, host)
-}
-
-// show serves the page of the demonstration's cluster until stop is called. The story does
-// not depend on it.
-func (d *demo) show(ctx context.Context) (stop func()) {
-	ln, err := web.Listen(ctx, 0)
-	if err != nil {
-		d.app.Note("%v", err)
-		return func() {}
-	}
-	page := web.New(d.cluster.Client())
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan error, 1)
-	go func() { done <- page.Serve(ctx, ln) }()
-	d.tell("  watch it: %s", page.Address(ln))
-	return func() {
-		cancel()
-		if err := <-done; err != nil {
-			d.app.Note("%v", err)
-		}
-	}
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -69,11 +68,11 @@ func newBenchScale(a *App) *cobra.Command {
 		Use:   "scale",
 		Short: "Simulate checkpoints and a recovery on thousands of nodes",
 		Long:  benchScaleLong,
-		Args:  exactly(),
+		Args:  cmdline.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			err := b.run(cmd.Context())
 			if err != nil && cmd.Context().Err() != nil {
-				return cmdline.WithExit(exitInterrupted, errors.New("interrupted"))
+				return cmdline.WithExit(cmdline.ExitInterrupted, errors.New("interrupted"))
 			}
 			return err
 		},
@@ -134,11 +133,11 @@ func (b *benchScale) run(ctx context.Context) (err error) {
 // measure measures, or reads the measurements of an earlier run.
 func (b *benchScale) measure(ctx context.Context) (scale.Measured, error) {
 	if b.from == "" {
-		exe, err := os.Executable()
+		lam, err := cmdline.FindProgram("lam")
 		if err != nil {
-			return scale.Measured{}, fmt.Errorf("bench scale: %w", err)
+			return scale.Measured{}, err
 		}
-		return scale.Measure(ctx, exe, b.local, b.rounds, func(n int) { b.app.Note("measuring %d nodes and a spare on this machine", n) })
+		return scale.Measure(ctx, lam, b.local, b.rounds, func(n int) { b.app.Note("measuring %d nodes and a spare on this machine", n) })
 	}
 	var r scaleReport
 	text, err := usertext.ReadResult(b.from)

@@ -11,15 +11,9 @@ import (
 
 // storyLine formats an event for the demonstration; "" leaves it out.
 func storyLine(e control.Event) string {
-	ms := func(key string) float64 {
+	number := func(key string) float64 {
 		v, _ := e.Data[key].(float64) // 0 when absent
 		return v
-	}
-	text := func(key string) string {
-		if e.Data[key] == nil {
-			return "-"
-		}
-		return valueText(e.Data[key])
 	}
 	words := func(key string) string {
 		v, _ := e.Data[key].(string) // "" when absent
@@ -29,11 +23,11 @@ func storyLine(e control.Event) string {
 	case "job.running":
 		return fmt.Sprintf("job %v runs", e.Job)
 	case "checkpoint.committed":
-		return fmt.Sprintf("epoch %d is safe on %s nodes: %s, ranks stood still for %.1f ms", e.Epoch, text("replicas"), job.SizeText(int64(ms("bytes"))), ms("stall_ms"))
+		return fmt.Sprintf("epoch %d is safe on %.0f nodes: %s, ranks stood still for %.1f ms", e.Epoch, number("replicas"), job.SizeText(int64(number("bytes"))), number("stall_ms"))
 	case "checkpoint.abandoned":
 		return "a checkpoint was given up, without harm: " + words("reason")
 	case "node.dead":
-		return fmt.Sprintf("node %s is dead: noticed after %.0f ms", e.Node, ms("detect_ms"))
+		return fmt.Sprintf("node %s is dead: noticed after %.0f ms", e.Node, number("detect_ms"))
 	case "recovery.begun":
 		if e.Epoch == 0 {
 			return fmt.Sprintf("no checkpoint yet: the job starts again (%s)", words("to"))
@@ -43,9 +37,9 @@ func storyLine(e control.Event) string {
 		return "recovery waits for a spare"
 	case "recovery.done":
 		return fmt.Sprintf("recovered in %.0f ms: stop %.0f, roll back %.0f, restart %.0f, rewire %.0f, refill %.0f ms (before that: detect %.0f, agree %.0f, fence %.0f)",
-			ms("total_ms"), ms("stop_ms"), ms("rollback_ms"), ms("restore_ms"), ms("rewire_ms"), ms("refill_ms"), ms("detect_ms"), ms("agree_ms"), ms("fence_ms"))
+			number("total_ms"), number("stop_ms"), number("rollback_ms"), number("restore_ms"), number("rewire_ms"), number("refill_ms"), number("detect_ms"), number("agree_ms"), number("fence_ms"))
 	case "replica.made":
-		return fmt.Sprintf("the image of pod %s at epoch %d is on %s again", text("pod"), e.Epoch, e.Node)
+		return fmt.Sprintf("the image of pod %.0f at epoch %d is on %s again", number("pod"), e.Epoch, e.Node)
 	}
 	return ""
 }

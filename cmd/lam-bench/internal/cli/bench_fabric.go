@@ -33,7 +33,7 @@ func newBenchFabric(a *App) *cobra.Command {
 		Short:   "Measure messages over RDMA, and the cost of reconnecting",
 		Long:    benchFabricLong,
 		Example: "  lam bench fabric --booted --ppn 32",
-		Args:    exactly(),
+		Args:    cmdline.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if e.plan.Rounds < 1 || e.plan.PerNode < 1 || cmd.Flags().Changed("nodes") && nodes < 2 {
 				return cmdline.Usage("--rounds and --ppn are 1 or more, and --nodes 2 or more")

@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/internal/cmdline"
 	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
@@ -121,7 +122,7 @@ func (d *demo) strike(ctx context.Context, r *bench.Run) error {
 	}
 	loss, err := d.cluster.LoseNode(ctx, r.ID, func(pods []job.PodPlacement) job.NodeID {
 		last := pods[len(pods)-1]
-		d.head("POWER OFF: node %s, with rank %s", last.Node, ranksText(last.Ranks))
+		d.head("POWER OFF: node %s, with rank %s", last.Node, usertext.Ranges(last.Ranks, ","))
 		return last.Node
 	}, d.cluster.Fail)
 	d.result.Lost, d.result.Bill, d.result.PauseMS = loss.Node, loss.Bill, bench.PauseMS(loss.Bill)

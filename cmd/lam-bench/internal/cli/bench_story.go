@@ -93,11 +93,11 @@ func (c *storyCommand) tellStory(ctx context.Context) (err error) {
 	if err := checkStory(o, cores); err != nil {
 		return err
 	}
-	if o.Lam, err = os.Executable(); err != nil {
-		return fmt.Errorf("find lam: %w", err)
-	}
 	if err := statefile.Format(story.Version).CheckFile(filepath.Join(o.Out, story.StoryFile)); err != nil {
 		return cmdline.Usage("%v; or choose another directory with --out", err)
+	}
+	if o.Lam, err = cmdline.FindProgram("lam"); err != nil {
+		return err
 	}
 	if err := os.MkdirAll(o.Out, 0o777); err != nil {
 		return cmdline.Usage("%v; choose another directory with --out", err)
@@ -110,7 +110,7 @@ func (c *storyCommand) tellStory(ctx context.Context) (err error) {
 	if err != nil {
 		_ = os.Remove(o.Out) // if it is empty
 		if ctx.Err() != nil {
-			return cmdline.WithExit(exitInterrupted, errors.New("interrupted; the cluster of the story is ended"))
+			return cmdline.WithExit(cmdline.ExitInterrupted, errors.New("interrupted; the cluster of the story is ended"))
 		}
 		return err
 	}

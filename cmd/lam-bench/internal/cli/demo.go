@@ -20,6 +20,7 @@ import (
 	"github.com/lampause/lampause/internal/mpilib/mpich"
 	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/web"
 )
 
 // demoLimit bounds the whole demonstration.
@@ -36,10 +37,9 @@ live page, and leaves nothing behind.`
 func newDemo(a *App) *cobra.Command {
 	d := &demo{app: a}
 	cmd := &cobra.Command{
-		Use:   "demo",
-		Short: "Show a job that survives the loss of a node",
-		Long:  demoLong,
-		Args:  exactly(),
+		Use:  "demo",
+		Long: demoLong,
+		Args: cmdline.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), demoLimit)
 			defer cancel()
@@ -123,14 +123,10 @@ func interrupted(ctx context.Context, err error) error {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return cmdline.WithExit(job.ExitInternal, fmt.Errorf("the demonstration took more than %v and was ended: %w", demoLimit, err))
 	case ctx.Err() != nil:
-		return cmdline.WithExit(exitInterrupted, errors.New("interrupted; the cluster of the demonstration is ended"))
+		return cmdline.WithExit(cmdline.ExitInterrupted, errors.New("interrupted; the cluster of the demonstration is ended"))
 	}
 	return err
 }
-
-// exitInterrupted is the code of a command that was ended by Ctrl-C, the same as if the signal had
-// killed it.
-const exitInterrupted = 130
 
 // tell prints one line of the story, with the time since the start. With -o
 // json the story goes to stderr.
@@ -227,13 +223,13 @@ func lastLine(text string) string {
 
 // boot starts a node for every rank, at least two, and a spare.
 func (d *demo) boot(ctx context.Context) error {
-	exe, err := os.Executable()
+	lam, err := cmdline.FindProgram("lam")
 	if err != nil {
-		return fmt.Errorf("demo: %w", err)
+		return err
 	}
 	nodes := max(2, d.ranks)
 	d.head("boot %d nodes and a spare on this machine", nodes)
-	d.cluster, err = bench.Boot(ctx, bench.BootOptions{Lam: exe, Dir: d.dir, Nodes: nodes, Spares: 1, Slots: 1})
+	d.cluster, err = bench.Boot(ctx, bench.BootOptions{Lam: lam, Dir: d.dir, Nodes: nodes, Spares: 1, Slots: 1})
 	if err != nil {
 		return err
 	}
@@ -257,4 +253,25 @@ func (d *demo) awaitEpochs(ctx context.Context, id job.ID, n int) error {
 		return seen >= n || e.Job == id && e.Event == "job.ended"
 	})
 	return err
+}
+
+// show serves the page of the demonstration's cluster until stop is called. The story does
+// not depend on it.
+func (d *demo) show(ctx context.Context) (stop func()) {
+	ln, err := web.Listen(ctx, 0)
+	if err != nil {
+		d.app.Note("%v", err)
+		return func() {}
+	}
+	page := web.New(d.cluster.Client())
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan error, 1)
+	go func() { done <- page.Serve(ctx, ln) }()
+	d.tell("  watch it: %s", page.Address(ln))
+	return func() {
+		cancel()
+		if err := <-done; err != nil {
+			d.app.Note("%v", err)
+		}
+	}
 }

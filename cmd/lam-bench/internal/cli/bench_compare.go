@@ -17,7 +17,7 @@ func newBenchCompare(p printer) *cobra.Command {
 		Long: `Compare two files result.json of lam bench, or the ones in two directories. A figure
 is listed when it differs by more than 2 %, and by more than the spread of its runs
 explains. With -o wide all figures are listed. More rounds find smaller changes.`,
-		Args: exactly("A", "B"),
+		Args: cmdline.Exactly("A", "B"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			before, _, err := readEvaluation(args[0])
 			if err != nil {
