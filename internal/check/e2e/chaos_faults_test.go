@@ -1,8 +1,10 @@
 package e2e
 
 import (
+	"bytes"
 	"cmp"
 	"debug/elf"
+	"debug/gosym"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -341,10 +343,9 @@ func shiftClock(program string, mem *os.File, seconds int32) error {
 		return err
 	}
 	defer func() { _ = exe.Close() }() // read only
-	symbols, err := exe.Symbols()
-	pointer := slices.IndexFunc(symbols, func(s elf.Symbol) bool { return s.Name == "runtime.vdsoClockgettimeSym" })
+	pointer, err := findClockPointer(exe)
 	room := exe.Section(".note.go.buildid")
-	if err != nil || pointer < 0 || room == nil || exe.Type != elf.ET_EXEC {
+	if err != nil || room == nil || exe.Type != elf.ET_EXEC {
 		return errors.Join(err, errors.New("not built as expected"))
 	}
 	code := slices.Concat(
@@ -355,8 +356,40 @@ func shiftClock(program string, mem *os.File, seconds int32) error {
 	if _, err := mem.WriteAt(code, int64(room.Addr)); err != nil {
 		return err
 	}
-	_, err = mem.WriteAt(binary.LittleEndian.AppendUint64(nil, room.Addr), int64(symbols[pointer].Value))
+	_, err = mem.WriteAt(binary.LittleEndian.AppendUint64(nil, room.Addr), pointer)
 	return err
+}
+
+// findClockPointer returns the address of runtime.vdsoClockgettimeSym. The programs are stripped, so it is
+// taken from the instruction of time.now that loads it.
+func findClockPointer(exe *elf.File) (int64, error) {
+	text, lines := exe.Section(".text"), exe.Section(".gopclntab")
+	if text == nil || lines == nil {
+		return 0, errors.New("not a program of Go")
+	}
+	data, err := lines.Data()
+	if err != nil {
+		return 0, err
+	}
+	table, err := gosym.NewTable(nil, gosym.NewLineTable(data, text.Addr))
+	if err != nil {
+		return 0, err
+	}
+	now := table.LookupFunc("time.now")
+	if now == nil {
+		return 0, errors.New("no function time.now")
+	}
+	code := make([]byte, now.End-now.Entry)
+	if _, err := text.ReadAt(code, int64(now.Entry-text.Addr)); err != nil {
+		return 0, err
+	}
+	const operand = 4
+	_, rest, _ := bytes.Cut(code, []byte{0x48, 0x8b, 0x05}) // mov rax, [rip+...]
+	if len(rest) < operand {
+		return 0, errors.New("time.now loads no variable")
+	}
+	next := int64(now.End) - int64(len(rest)) + operand
+	return next + int64(int32(binary.LittleEndian.Uint32(rest))), nil
 }
 
 // A jump of the clock is one that the daemon sees: it dates a job by it.
