@@ -27,18 +27,31 @@ func releaseNumbers(t *testing.T) map[release.Commit]string {
 	return numbers
 }
 
-// TestReleasesHaveNumbers: the table, the changelog and the messages agree on the number of each release.
+// TestReleasesHaveNumbers: the table and the changelog agree on the number of each release.
 func TestReleasesHaveNumbers(t *testing.T) {
 	numbers := releaseNumbers(t)
 	sections := strings.Split(markdownPages(t)["CHANGELOG.md"], "\n")
 	for _, commit := range release.All() {
 		number := numbers[commit]
-		if got := version.Numbered(string(commit)); got != "release "+number {
-			t.Errorf("messages call %s %q, and the table %q", commit, got, number)
-		}
 		if !slices.Contains(sections, "## "+number) {
 			t.Errorf("CHANGELOG.md has no section for %s, which is release %q", commit, number)
 		}
+	}
+}
+
+// TestVersionNamesTheRelease: lam version follows the changelog.
+func TestVersionNamesTheRelease(t *testing.T) {
+	changelog := markdownPages(t)["CHANGELOG.md"]
+	latest := regexp.MustCompile(`(?m)^## (\d+\.\d+)$`).FindStringSubmatch(changelog)
+	if latest == nil {
+		t.Fatal("CHANGELOG.md has no section for a release")
+	}
+	want := latest[1]
+	if strings.Contains(changelog, "\n## Unreleased\n") {
+		want += "+"
+	}
+	if version.Release != want {
+		t.Errorf("version.Release is %q; by CHANGELOG.md it is %q", version.Release, want)
 	}
 }
 

@@ -2,18 +2,25 @@
 // lamd and mpirun need not link the whole command line of lam for it.
 package version
 
-import "runtime/debug"
+import (
+	"cmp"
+	"runtime/debug"
+)
+
+// Release is the number of the latest release in CHANGELOG.md, followed by "+" while that has unreleased changes.
+const Release = "0.5+"
 
 // Version describes the build.
 type Version struct {
-	Version  string `json:"version"`
+	Release  string `json:"release"`
+	Version  string `json:"version"`            // of the Go module, "devel" if unknown
 	Revision string `json:"revision,omitempty"` // commit, "+dirty" when the tree was changed
 	Go       string `json:"go"`
 }
 
 // Build reads what the Go tool recorded in the program.
 func Build() Version {
-	v := Version{Version: "devel"}
+	v := Version{Release: Release, Version: "devel"}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return v
@@ -37,11 +44,8 @@ func Build() Version {
 	return v
 }
 
-// String is the line that `lam version` and `lamd version` print.
+// String is the line that `lam version` and `lamd version` print. The hosts of a cluster compare it, so a
+// build outside of a checkout, which has no commit, shows its module's version.
 func (v Version) String() string {
-	s := "lampause " + v.Version
-	if v.Revision != "" {
-		s += " (" + v.Revision + ")"
-	}
-	return s + " " + v.Go
+	return "lampause " + v.Release + " (" + cmp.Or(v.Revision, v.Version) + ") " + v.Go
 }

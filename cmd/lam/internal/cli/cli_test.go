@@ -124,9 +124,13 @@ func TestShowHealth(t *testing.T) {
 }
 
 func TestVersionString(t *testing.T) {
-	v := version.Version{Version: "v1", Revision: "abc", Go: "go1.26"}
-	if got := v.String(); got != "lampause v1 (abc) go1.26" {
-		t.Error(got)
+	for want, v := range map[string]version.Version{
+		"lampause 0.5+ (abc) go1.26": {Release: "0.5+", Version: "v1", Revision: "abc", Go: "go1.26"},
+		"lampause 0.5 (v1) go1.26":   {Release: "0.5", Version: "v1", Go: "go1.26"},
+	} {
+		if got := v.String(); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
 	}
 	if version.Build().Go == "" {
 		t.Error("the build says nothing of its Go version")
