@@ -17,6 +17,8 @@ import (
 const (
 	root     = "../../.."
 	listPath = "testdata/incompatible.txt"
+
+	staleEntry = "stale entry in the list"
 )
 
 // incompatible returns what the users of old lose in now, by check.
@@ -31,21 +33,25 @@ func incompatible(old, now *surface) map[string][]string {
 
 func TestReleasesKeepWorking(t *testing.T) {
 	tier.Cluster(t)
-	now := load(t, root)
+	now, found, compared := load(t, root), map[string][]string{}, 0
 	for _, commit := range release.All() {
 		t.Run(string(commit), func(t *testing.T) {
 			old := load(t, commit.Source(t))
-			var listed map[string][]string
 			if commit == release.First {
-				listed = readList(t, listPath)
 				requireSamples(t, old)
 			} else {
 				requireSamples(t, old, "lam srun --lam-spares VALUE", "lam srun --lam-quiet", "web GET /v1/events", "lam Spares object")
 			}
-			for _, problem := range unexplained(incompatible(old, now), listed) {
-				t.Error(problem)
+			for check, lines := range incompatible(old, now) {
+				found[check] = append(found[check], lines...)
 			}
+			compared++
 		})
+	}
+	for _, problem := range slices.Compact(unexplained(found, readList(t, listPath))) {
+		if compared == len(release.All()) || !strings.Contains(problem, staleEntry) {
+			t.Error(problem)
+		}
 	}
 }
 
@@ -81,7 +87,7 @@ func unexplained(found, listed map[string][]string) (problems []string) {
 		}
 	}
 	only(found, listed, "no longer as released")
-	only(listed, found, "stale entry in the list")
+	only(listed, found, staleEntry)
 	slices.Sort(problems)
 	return problems
 }
