@@ -89,6 +89,7 @@ func viewServer(t *testing.T) http.Handler {
 		},
 	}
 	mux.HandleFunc("GET /v1/spares", func(w http.ResponseWriter, _ *http.Request) { controltest.JSON(w, spares) })
+	mux.HandleFunc("GET /v1/stored", func(w http.ResponseWriter, _ *http.Request) { controltest.JSON(w, []control.Job{}) })
 	mux.HandleFunc("GET /v1/jobs", func(w http.ResponseWriter, _ *http.Request) {
 		controltest.JSON(w, []control.Job{failed, running, exposed})
 	})
