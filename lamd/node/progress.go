@@ -62,8 +62,8 @@ func (p *localPod) renew(ctx context.Context, l podapi.Lease) error {
 		return fmt.Errorf("pod %v: %w", p.id, err)
 	}
 	var all []meter.Reading
-	if err := json.Unmarshal(text, &all); err != nil {
-		return fmt.Errorf("pod %v: %w", p.id, err)
+	if json.Unmarshal(text, &all) != nil { // cut at readingsMax: the supervisor has its lease all the same
+		all = nil
 	}
 	all = slices.DeleteFunc(all, func(r meter.Reading) bool { return !r.Valid() })
 	for i := range all {

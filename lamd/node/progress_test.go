@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -30,4 +31,17 @@ func TestLateAnswerToARenewal(t *testing.T) {
 	}
 	close(answer)
 	lamdtest.Eventually(t, "the late answer", func() bool { return p.deaf.Load() == 0 && len(readingsOf(nil, []*localPod{p})) == 1 })
+}
+
+func TestLongAnswerToARenewalIsNoSilence(t *testing.T) {
+	m, s := testPods(t)
+	s.hook = func(f *fakePod) {
+		f.onLease = func(w http.ResponseWriter, _ *http.Request) {
+			nodeapi.WriteJSON(w, []meter.Reading{{Stage: meter.Work, Awaited: strings.Repeat("x", readingsMax)}})
+		}
+	}
+	startOne(t, m, s, specOf(7, 1))
+	if err := m.list()[0].renew(lamdtest.Context(t), podapi.Lease{}); err != nil {
+		t.Error(err)
+	}
 }
