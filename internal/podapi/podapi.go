@@ -1,4 +1,4 @@
-// Package podapi is the versioned protocol between lamd and a pod supervisor
+// Package podapi is the protocol between lamd and a pod supervisor
 // (`lamd pod`): HTTP/1.1 with JSON bodies over the supervisor's unix socket
 // PODDIR/pod.sock. lamd proxies the same paths for the raft leader, which
 // conducts the job and may sit on another node:

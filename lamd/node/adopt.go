@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/internal/host/statefile"
 	"github.com/lampause/lampause/internal/host/version"
 	"github.com/lampause/lampause/internal/podapi"
@@ -70,10 +72,12 @@ func refuseOtherBuild(ctx context.Context, dir, build string) error {
 		return nil
 	}
 	conn, err := dialPod(ctx, dir) // a supervisor that is stopped accepts, too
-	if err != nil {
-		return ctx.Err()
+	if errors.Is(err, unix.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	_ = conn.Close() // nothing was sent
+	if err == nil { // after any other error the pod may live, too
+		_ = conn.Close() // nothing was sent
+	}
 	return fmt.Errorf("%w (%s; this is %s), and is left as it is: put back the lamd that started it, "+
 		"or end the cluster with `lam halt` and boot it again", errOtherBuild, cmp.Or(build, "release 0.5 or earlier"), own)
 }

@@ -118,6 +118,11 @@ func TestAdoptRefusesPodOfAnotherBuild(t *testing.T) {
 		if !errors.Is(err, errOtherBuild) || !strings.Contains(err.Error(), named) || !strings.Contains(err.Error(), "lam halt") || !f.alive() {
 			t.Fatalf("%v, alive %v", err, f.alive())
 		}
+		late, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := refuseOtherBuild(late, f.dir, build); !errors.Is(err, errOtherBuild) {
+			t.Errorf("a pod that could not be asked: %v", err)
+		}
 		f.die()
 		if gone := adoptAll(t, restarted(t, m)); len(gone) != 1 {
 			t.Errorf("gone: %v", gone)
