@@ -1,4 +1,4 @@
-# `./run lint`, for new code and its tests. What internal/check/policy already holds (imports, exits, globals,
+# `./run lint`, for new code and its tests. What test/policy already holds (imports, exits, globals,
 # sizes) is not repeated here.
 version: "2"
 run:
@@ -46,7 +46,7 @@ linters:
       require-specific: true
       allow-unused: true # a reason beside `_ =` is a comment worth having
     staticcheck:
-      checks: ["all", "-QF*", "-ST1000"] # style hints; package comments are internal/check/policy's
+      checks: ["all", "-QF*", "-ST1000"] # style hints; package comments are test/policy's
     revive:
       rules:
         - name: exported

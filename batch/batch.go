@@ -20,7 +20,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/commands"
 	"github.com/lampause/lampause/batch/internal/step"
 	"github.com/lampause/lampause/batch/internal/testjob"
-	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/job"
 )
 

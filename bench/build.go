@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/trips"
+	"github.com/lampause/lampause/mpi/trips"
 )
 
 //go:embed nas/*.c nas/*.h mpi/*.c mpi/*.h mpi/*.sh story/melt.lammps

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/mpilib/mpich"
+	"github.com/lampause/lampause/mpi/mpilib/mpich"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 func TestKernelsVerifyUnderHydra(t *testing.T) {

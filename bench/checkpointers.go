@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/wait"
 )
 
 // checkpointer is a tool that stores one process and brings it back. Its commands run in a directory

@@ -11,9 +11,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/local"
+	"github.com/lampause/lampause/lamd/boot/local"
 )
 
 // onCluster makes a turn of what is done on a new cluster of two nodes and a spare. It has the hosts'

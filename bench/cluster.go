@@ -13,10 +13,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/paths"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/paths"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 

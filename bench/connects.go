@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/lampause/lampause/lamd/local"
+	"github.com/lampause/lampause/lamd/boot/local"
 )
 
 // networkParts measure the default network between nodes. The part "hostnet" is all of them.

@@ -6,6 +6,6 @@
 // lam bench, whose commands are in cmd/lam-bench.
 //
 // Everything runs through the same commands that users type; only power-offs and
-// the CPU time of daemons use lamd/local. It refuses to measure with more ranks
+// the CPU time of daemons use lamd/boot/local. It refuses to measure with more ranks
 // than cores, where busy polling makes every figure meaningless.
 package bench

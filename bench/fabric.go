@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/lampause/lampause/internal/host/companion"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/companion"
 )
 
 // FabricPart is the part of a Suite that compares the provider of mpirun --fabric with libfabric's own.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestWorkloads sees that each does its work, and leaves the same files alone and under lam batch.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 )
 
 // FullParts names the parts of a Suite that measure what matters on a large node. They run after

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 

@@ -14,10 +14,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // between is a period in milliseconds since the start of disturbedSteps.

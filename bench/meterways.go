@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/local"
+	"github.com/lampause/lampause/lamd/boot/local"
 )
 
 // onMeter is what is done to a job once it has its memory and is quiet.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/lampause/lampause/internal/check/controltest"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/paths"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/controltest"
 )
 
 // A job may end at any moment of the scenario: the caller learns of it, and whether a node is off.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/local"
+	"github.com/lampause/lampause/lamd/boot/local"
 )
 
 // Size is what a local cluster of so many nodes costs. Ranks nap while they wait for each

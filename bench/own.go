@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lampause/lampause/internal/mpilib/mpich"
+	"github.com/lampause/lampause/mpi/mpilib/mpich"
 )
 
 // Library is an MPI that programs are built with, and whose own launcher is what lampause

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestPlainNodes runs a kernel of every MPI between two network namespaces and sees

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/local"
+	"github.com/lampause/lampause/lamd/boot/local"
 )
 
 func (c *Cluster) eventsAfter(ctx context.Context, after uint64, name string) ([]control.Event, error) {

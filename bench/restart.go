@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
 )
 

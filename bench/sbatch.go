@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/base/wait"
 )
 
 // These parts run only if they are named.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // A program does a step in 10 ms. It is frozen for 200 ms, repeats two steps after a pause of a second,

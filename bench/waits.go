@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/lamd/local"
+	"github.com/lampause/lampause/lamd/boot/local"
 )
 
 // Waits says for how long each rank of a program has been ready to run but without a core, by pid.

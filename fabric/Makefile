@@ -1,8 +1,8 @@
-# `./run build`, `./run lint`, `./run fuzz` and internal/check/fabric call this. DESIGN.md explains the code.
+# `./run build`, `./run lint`, `./run fuzz` and test/fabric call this. DESIGN.md explains the code.
 OUT ?= ../bin
 CFLAGS ?= -O2 -flto=auto -fstack-protector-strong
 # lampause embeds the sources of the component for Open MPI, so they are below a Go package.
-COMPANION := ../internal/host/companion
+COMPANION := ../mpi/companion
 
 # libfabric fixes the parameters of its calls, used or not.
 FLAGS := -std=gnu11 -D_GNU_SOURCE -I. -I$(COMPANION) -isystem ../include -pthread -Werror -Wall -Wextra -Wshadow -Wconversion \

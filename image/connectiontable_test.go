@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // mixDescriptions returns connections among other descriptions, and among some that no row can express.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // fullCheck is what a restart does with an image before it uses anything.

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"lukechampine.com/blake3"
 
-	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/job"
 )
 

@@ -7,8 +7,8 @@ import (
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel/filesys"
-	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 )
 
@@ -16,7 +16,7 @@ import (
 // name one of its descriptors; the others belong to a description.
 type FileLock struct {
 	FD     int    `json:"fd,omitempty"`
-	Kind   string `json:"kind"` // posix, ofd, flock: see internal/proc
+	Kind   string `json:"kind"` // posix, ofd, flock: see process/ptrace
 	Write  bool   `json:"write,omitempty"`
 	Start  int64  `json:"start"`
 	Length int64  `json:"length"` // 0: to the end of the file

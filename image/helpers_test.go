@@ -13,8 +13,8 @@ import (
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 func helperProgram() ([]byte, Helper) {

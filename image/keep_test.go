@@ -14,8 +14,8 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // model is the memory of a process, by page.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/internal/fileid"
+	"github.com/lampause/lampause/internal/files/fileid"
 	"github.com/lampause/lampause/job"
 )
 

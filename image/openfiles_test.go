@@ -6,8 +6,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // writeCrowd writes an image of n processes. Each has a page of each epoch so far.

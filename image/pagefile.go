@@ -13,7 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/base/meter"
 )
 
 func leUint64(b []byte) uint64 { return binary.LittleEndian.Uint64(b) }

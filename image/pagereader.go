@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/base/meter"
 )
 
 // PageReader reads the memory of one process or object at one epoch, which may be spread over

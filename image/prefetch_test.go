@@ -11,8 +11,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // firstWrite closes begun when it is first written to.

@@ -3,7 +3,7 @@ package image
 import (
 	"context"
 
-	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/base/meter"
 )
 
 // Meter reports what is given to PageWriter.Write as the progress of the operation of ctx. Call it before the

@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/files/quota"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal/quota"
 )
 
 // Memory reports how much memory is left before a process is killed for lack of it, and the total,

@@ -27,7 +27,7 @@ type UnixNamed struct {
 	SocketOptions
 }
 
-// SocketOptions are the options of a socket, by the names of internal/stream/sockopt.
+// SocketOptions are the options of a socket, by the names of process/socket/sockopt.
 type SocketOptions struct {
 	Options  map[string]int    `json:"options,omitempty"`
 	Settings map[string]string `json:"settings,omitempty"` // those that are no numbers

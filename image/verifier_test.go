@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // writeOne writes an image with the memory mem.

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/job"
 )
 

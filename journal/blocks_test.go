@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // noise is a text in which no block is like another.

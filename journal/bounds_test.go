@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestManyOpenFiles passes the bounds of cached directories and open block stores (64), and of watched writes and

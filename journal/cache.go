@@ -8,10 +8,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/files/quota"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
-	"github.com/lampause/lampause/journal/quota"
 )
 
 // An NFS client believes what it has learnt of names and attributes for up to a minute, unless the

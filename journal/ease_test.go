@@ -11,10 +11,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/files/quota"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
-	"github.com/lampause/lampause/journal/quota"
 )
 
 // TestEaseTakesNothingFromOthers has the disk nearly full while another node uses the

@@ -3,7 +3,7 @@ package journal
 import (
 	"path"
 
-	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/call"
 )

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // Every kind of loss is known to the job and to a reader of the journal, and does not affect the next epoch.

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/lampause/lampause/internal/files/quota"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
-	"github.com/lampause/lampause/journal/quota"
 )
 
 // PlacePrefix begins the name of every directory that holds journals. What a program has

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"path"
 
-	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/playback"
 	"github.com/lampause/lampause/journal/internal/store"

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // isNoted is Journal.IsNoted for n bytes.

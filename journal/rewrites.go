@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/fileid"
+	"github.com/lampause/lampause/internal/files/fileid"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/playback"
 	"github.com/lampause/lampause/journal/internal/store"

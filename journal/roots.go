@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/finddir"
+	"github.com/lampause/lampause/internal/files/finddir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/planner"
 	"github.com/lampause/lampause/journal/internal/store"

@@ -17,7 +17,7 @@ func newStaleRig(t *testing.T) (r *rig, server string) {
 	t.Helper()
 	mounted, exported, ok := strings.Cut(os.Getenv("LAM_TEST_NFS"), ":")
 	if !ok {
-		t.Skip("needs LAM_TEST_NFS=MOUNTED:EXPORTED on a file server that mounts itself, as in internal/check/e2e/nfs.sh")
+		t.Skip("needs LAM_TEST_NFS=MOUNTED:EXPORTED on a file server that mounts itself, as in test/e2e/nfs.sh")
 	}
 	parent, err := os.MkdirTemp(mounted, "")
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/scratchdir"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/call"
 	"github.com/lampause/lampause/journal/internal/planner"

@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/lampause/lampause/internal/writelog"
+	"github.com/lampause/lampause/internal/files/writelog"
 )
 
 func TestWritesAreLoggedWithoutAnEpoch(t *testing.T) {

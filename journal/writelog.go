@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/lampause/lampause/internal/mask"
-	"github.com/lampause/lampause/internal/writelog"
+	"github.com/lampause/lampause/internal/files/mask"
+	"github.com/lampause/lampause/internal/files/writelog"
 	"github.com/lampause/lampause/journal/internal/outside"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/progress"
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/access"
 	"github.com/lampause/lampause/journal/internal/playback"

@@ -21,31 +21,31 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/config"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/cpus"
-	"github.com/lampause/lampause/internal/host/limits"
-	"github.com/lampause/lampause/internal/host/logfile"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/api/config"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/logfile"
+	"github.com/lampause/lampause/internal/base/meter"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/kernel/cpus"
+	"github.com/lampause/lampause/internal/kernel/limits"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/meter"
-	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/api"
-	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/images"
-	"github.com/lampause/lampause/lamd/internal/netprobe"
-	"github.com/lampause/lampause/lamd/lead"
-	"github.com/lampause/lampause/lamd/leftover"
-	"github.com/lampause/lampause/lamd/lull"
-	"github.com/lampause/lampause/lamd/member"
-	"github.com/lampause/lampause/lamd/metrics"
+	"github.com/lampause/lampause/lamd/internal/idle"
+	"github.com/lampause/lampause/lamd/internal/leftover"
+	"github.com/lampause/lampause/lamd/leader/lead"
+	"github.com/lampause/lampause/lamd/leader/member"
+	"github.com/lampause/lampause/lamd/leader/quorum"
 	"github.com/lampause/lampause/lamd/node"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/node/metrics"
 	"github.com/lampause/lampause/lamd/nodelink"
+	"github.com/lampause/lampause/lamd/peer/frames"
+	"github.com/lampause/lampause/lamd/peer/netprobe"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/relay"
 	"github.com/lampause/lampause/lamd/pod"
-	"github.com/lampause/lampause/lamd/quorum"
-	"github.com/lampause/lampause/lamd/relay"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/scheduler"
 	"github.com/lampause/lampause/scheduler/conduct"
@@ -61,8 +61,8 @@ type Daemon struct {
 
 	sched *scheduler.Scheduler
 	news  *news
-	lull  lull.Lull // the cluster has no job
-	led   lull.Lull // the leader answers this node, and counts on it
+	lull  idle.Lull // the cluster has no job
+	led   idle.Lull // the leader answers this node, and counts on it
 
 	halt   *halt
 	images *images.Keeper

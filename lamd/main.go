@@ -16,15 +16,15 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/trust"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/trust"
-	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/boot/keep"
 	"github.com/lampause/lampause/lamd/internal/governor"
-	"github.com/lampause/lampause/lamd/keep"
-	"github.com/lampause/lampause/lamd/member"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/leader/member"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 	"github.com/lampause/lampause/lamd/pod/lease"
 	"github.com/lampause/lampause/membership"
 )

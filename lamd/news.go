@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/lampause/lampause/lamd/lull"
+	"github.com/lampause/lampause/lamd/internal/idle"
 	"github.com/lampause/lampause/scheduler"
 )
 
@@ -32,7 +32,7 @@ func (n *news) after(index uint64) <-chan struct{} {
 
 // follow passes on the scheduler's updates until ctx ends, to saw as well. Each update ends
 // a lull: it may bring a job.
-func (n *news) follow(ctx context.Context, s *scheduler.Scheduler, rest *lull.Lull, saw func(*scheduler.State)) error {
+func (n *news) follow(ctx context.Context, s *scheduler.Scheduler, rest *idle.Lull, saw func(*scheduler.State)) error {
 	w := s.Watch()
 	defer w.Close()
 	saw(s.State())

@@ -3,13 +3,13 @@ package lamd
 import (
 	"testing"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/images"
 	"github.com/lampause/lampause/lamd/lamdtest"
 	"github.com/lampause/lampause/lamd/node"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // A node does what comes through the tree as its node API does.

@@ -10,10 +10,10 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/check/faketime"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/membership/memnet"
+	"github.com/lampause/lampause/test/faketime"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // These tests run real memberlist members over a network in memory, in virtual

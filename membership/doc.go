@@ -1,6 +1,6 @@
 // Package membership detects which nodes of the cluster are alive. It uses hashicorp/memberlist for gossip,
 // and on top of that its own table, which weighs all evidence about a node before a verdict leaves the
-// package. The verdict is only a suggestion: lamd/member passes it on as a conduct.Evidence, the leader
+// package. The verdict is only a suggestion: lamd/leader/member passes it on as a conduct.Evidence, the leader
 // proposes the death (scheduler/conduct, guard.go), and the node is dead when the log has the command
 // DeclareDead (scheduler, step_nodes.go).
 //

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestLifeOfSixtyFour is a minute of a large cluster: nodes are slow, die one by

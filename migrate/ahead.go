@@ -13,8 +13,8 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Ahead lets Restore begin before the files are restored to the epoch. Restore builds the processes
@@ -83,7 +83,7 @@ func (b *builder) runAhead(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reapMax) // the files may have taken all its time
 	defer cancel()
 	for _, p := range b.out.procs { // the next attempt needs their numbers
-		if gone := proc.AwaitReaped(ctx, p.f.PID); gone != nil {
+		if gone := ptrace.AwaitReaped(ctx, p.f.PID); gone != nil {
 			return errors.Join(err, gone)
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // capture stops process pid, writes its image and kills it: an independent,
@@ -25,7 +25,7 @@ import (
 // pipes within the process.
 func capture(ctx context.Context, t testing.TB, pid int, dir string) {
 	t.Helper()
-	tr := proc.NewTracer(kernel.New(nil))
+	tr := ptrace.NewTracer(kernel.New(nil))
 	defer tr.Close()
 	f, err := tr.Freeze(ctx, pid)
 	if err != nil {
@@ -37,7 +37,7 @@ func capture(ctx context.Context, t testing.TB, pid int, dir string) {
 	}
 }
 
-func capturing(ctx context.Context, f *proc.Frozen, dir string) (err error) {
+func capturing(ctx context.Context, f *ptrace.Frozen, dir string) (err error) {
 	m := &image.Manifest{Node: "here"}
 	if m.Host, err = image.LocalHost(); err != nil {
 		return err
@@ -72,7 +72,7 @@ func capturing(ctx context.Context, f *proc.Frozen, dir string) (err error) {
 	return err
 }
 
-func captureStatus(f *proc.Frozen, p *image.Process) error {
+func captureStatus(f *ptrace.Frozen, p *image.Process) error {
 	st, err := procfs.ReadStatus(f.PID)
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func captureStatus(f *proc.Frozen, p *image.Process) error {
 	return err
 }
 
-func captureThread(ctx context.Context, f *proc.Frozen, th *proc.Thread) (t image.Thread, err error) {
+func captureThread(ctx context.Context, f *ptrace.Frozen, th *ptrace.Thread) (t image.Thread, err error) {
 	st, err := procfs.ReadStatus(th.TID)
 	if err != nil {
 		return t, err
@@ -133,13 +133,13 @@ func captureThread(ctx context.Context, f *proc.Frozen, th *proc.Thread) (t imag
 	t.AltStack = image.AltStack{SP: le.Uint64(raw), Flags: int32(le.Uint32(raw[8:])), Size: le.Uint64(raw[16:])} //nolint:gosec // bits
 	t.ClearTID = le.Uint64(raw[24:])
 	t.RseqAddr, t.RseqLen, t.RseqSig = rs.Addr, rs.Len, rs.Sig
-	regs := proc.Normalise(th.Regs)
+	regs := ptrace.Normalise(th.Regs)
 	t.TID, t.Comm, t.Regs, t.SigMask = st.Inner(), st.Name, kernel.Words(&regs), th.SigMask
 	t.LeftNS = f.Left(th).Nanoseconds()
 	return t, err
 }
 
-func captureAsked(ctx context.Context, f *proc.Frozen, p *image.Process) error {
+func captureAsked(ctx context.Context, f *ptrace.Frozen, p *image.Process) error {
 	b := f.Batch(f.Leader())
 	brk := b.Call(unix.SYS_BRK, 0)
 	at := b.Alloc(64 * 32)
@@ -162,7 +162,7 @@ func captureAsked(ctx context.Context, f *proc.Frozen, p *image.Process) error {
 	return nil
 }
 
-func captureFDs(f *proc.Frozen, m *image.Manifest, p *image.Process) error {
+func captureFDs(f *ptrace.Frozen, m *image.Manifest, p *image.Process) error {
 	nums, err := procfs.FDs(f.PID)
 	if err != nil {
 		return err
@@ -187,7 +187,7 @@ func captureFDs(f *proc.Frozen, m *image.Manifest, p *image.Process) error {
 	return nil
 }
 
-func captureFD(f *proc.Frozen, pidfd, n int) (d image.Description, err error) {
+func captureFD(f *ptrace.Frozen, pidfd, n int) (d image.Description, err error) {
 	info, err := procfs.ReadFDInfo(f.PID, n)
 	if err != nil {
 		return d, err
@@ -236,7 +236,7 @@ func captureFD(f *proc.Frozen, pidfd, n int) (d image.Description, err error) {
 	return d, nil
 }
 
-func captureMaps(f *proc.Frozen, w *image.Writer, p *image.Process) error {
+func captureMaps(f *ptrace.Frozen, w *image.Writer, p *image.Process) error {
 	maps, err := f.SMaps()
 	if err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 func TestFollowCgroups(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/filever"
+	"github.com/lampause/lampause/internal/files/filever"
 )
 
 // change is what has happened to an input since the epoch. It completes a sentence that begins with the path.

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/container"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/container"
 )
 
 // buildContainers moves the skeletons of all processes into their containers.

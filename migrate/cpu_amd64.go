@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/xsave"
+	"github.com/lampause/lampause/internal/kernel/xsave"
 )
 
 // checkRegisters refuses a processor on which the program would overflow its buffers for registers.

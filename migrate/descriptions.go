@@ -10,10 +10,10 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/stream/datagram"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/process/socket/datagram"
 )
 
 // closeDescriptions closes what was made for the processes; they have their
@@ -79,15 +79,15 @@ func (b *builder) SupplyDescriptions(ctx context.Context) error {
 		b.descs.Lend(i+1, fd)
 	}
 	b.descs.BindInside = func(fd int, name []byte) error {
-		return b.Inside(ctx, func(seed *proc.Frozen) error { return bindInSeed(ctx, seed, fd, name) })
+		return b.Inside(ctx, func(seed *ptrace.Frozen) error { return bindInSeed(ctx, seed, fd, name) })
 	}
 	return nil
 }
 
 // bindInSeed has a seed bind our unix socket, as it has the mounts of the processes.
-func bindInSeed(ctx context.Context, seed *proc.Frozen, fd int, name []byte) error {
+func bindInSeed(ctx context.Context, seed *ptrace.Frozen, fd int, name []byte) error {
 	address := append(binary.NativeEndian.AppendUint16(nil, unix.AF_UNIX), name...)
-	return seed.InjectWith(ctx, fd, func(b *proc.Batch, theirs uint64) *proc.Call {
+	return seed.InjectWith(ctx, fd, func(b *ptrace.Batch, theirs uint64) *ptrace.Call {
 		return b.Call(unix.SYS_BIND, theirs, b.Bytes(address), uint64(len(address)))
 	})
 }

@@ -4,7 +4,7 @@
 //
 // # Mechanism
 //
-// The pod holds a seed: a program of a few bytes that only waits (SeedFile). It is frozen with internal/proc
+// The pod holds a seed: a program of a few bytes that only waits (SeedFile). It is frozen with process/ptrace
 // and made to clone the skeleton of the process tree: clone3 with the wanted pids, the first processes as
 // children of the seed's own parent (pod-init), the others in the order of package proctree. Each skeleton
 // executes the old program, so that /proc/PID/exe is right, and is stopped at its first instruction; then
@@ -19,7 +19,7 @@
 //
 // Order, per seed: check -> skeleton -> per process: exec, layout, fill (other
 // goroutines) -> per process: protections, mm. The rest follows the order of
-// internal/state/restore, and leaves all frozen until Release. With Config.Ahead the
+// process/restore, and leaves all frozen until Release. With Config.Ahead the
 // descriptions are made after the fill, when the files are back.
 //
 // # Undo
@@ -30,7 +30,7 @@
 //
 // # Goroutines and locks
 //
-// Each seed has one proc.Tracer; its goroutine and the page writers are owned by Restore. A Restored is
+// Each seed has one ptrace.Tracer; its goroutine and the page writers are owned by Restore. A Restored is
 // used by one goroutine at a time; Process may be called from any goroutine.
 //
 // # What it does not do

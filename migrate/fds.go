@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // openLate opens those of the descriptors of p that were left out because there

@@ -15,8 +15,8 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
-	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/placement"
 )
 
 // layout turns the skeleton into its program with the old mappings, still without

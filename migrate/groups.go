@@ -1,6 +1,6 @@
 package migrate
 
-import "github.com/lampause/lampause/internal/proc/proctree"
+import "github.com/lampause/lampause/process/proctree"
 
 // groups distributes the processes among the seeds, which work in parallel. Processes that are related as parent
 // and child, or by a session or process group, come from one seed. In a group, parents come before their children.

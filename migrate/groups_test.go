@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc/proctree"
+	"github.com/lampause/lampause/process/proctree"
 )
 
 // A seed cannot put a process into a session or group that another seed is still making.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/helper"
+	"github.com/lampause/lampause/process/helper"
 )
 
 // After an upgrade, the processes of lampause's own programs come back as if they had run through it: they

@@ -10,9 +10,9 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/placement"
 )
 
 // Conflicts lists the open and mapped files of an image that were replaced, removed or changed, so that Restore

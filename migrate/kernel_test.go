@@ -8,8 +8,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/migrate"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // TestOtherKernel restarts a program as on a kernel whose vdso differs, twice in a
@@ -17,7 +17,7 @@ import (
 func TestOtherKernel(t *testing.T) {
 	out := output(t)
 	n := namespace(t)
-	p := spawn(t, n, out, progtest.Build(t, filepath.Join("..", "internal", "proc", "testdata", "waits.c")), "1500")
+	p := spawn(t, n, out, progtest.Build(t, "../process/ptrace/testdata/waits.c"), "1500")
 	until(t, out, "ready")
 	pid := p.Outer
 	for range 2 {

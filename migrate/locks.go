@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // awaitLocks waits up to Config.AwaitLocks for other holders to release the file locks of the image.
@@ -60,7 +60,7 @@ func checkLock(path string, l procfs.Lock) error {
 		return nil //nolint:nilerr // opening the file later reports it
 	}
 	defer unix.Close(fd) //nolint:errcheck // read only
-	who, err := proc.LockHolder(fd, l, nil)
+	who, err := ptrace.LockHolder(fd, l, nil)
 	if err == nil && who != "" {
 		err = fmt.Errorf("it is held by %s: %w", who, unix.EAGAIN)
 	}

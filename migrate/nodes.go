@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/progress"
-	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/placement"
 )
 
 // frozenOf returns the processes as package placement wants them.

@@ -15,9 +15,9 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
-	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/placement"
 )
 
 // buildObjects makes the memory and files that only the image has, with their

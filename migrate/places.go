@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/scratch"
 )
 
 // On another machine the temporary directories are empty. What the processes had in them is recreated before

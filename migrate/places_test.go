@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // A working directory that somebody has removed refuses a restore. One that is missing from another file tree does not.

@@ -14,16 +14,16 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/meter"
-	"github.com/lampause/lampause/internal/netnames"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/proc/proctree"
-	"github.com/lampause/lampause/internal/state/container"
-	"github.com/lampause/lampause/internal/state/placement"
-	"github.com/lampause/lampause/internal/state/scratch"
+	"github.com/lampause/lampause/internal/kernel/netnames"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/container"
+	"github.com/lampause/lampause/process/placement"
+	"github.com/lampause/lampause/process/proctree"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/process/scratch"
 )
 
 // Sources supplies the descriptions that lead outside the image: kinds FDExternal, FDTCP, FDListener and FDTTY.
@@ -99,7 +99,7 @@ type Restored struct {
 	LeaveStopped bool
 
 	sysv    image.SysV // what Kill removes
-	tracers []*proc.Tracer
+	tracers []*ptrace.Tracer
 	procs   []*rebuilt
 	over    bool
 
@@ -110,7 +110,7 @@ type Restored struct {
 type rebuilt struct {
 	img   *image.Process
 	pages *image.PageReader
-	f     *proc.Frozen
+	f     *ptrace.Frozen
 }
 
 // Restore rebuilds every process of the image, frozen. Before that, all of r is
@@ -238,7 +238,7 @@ func (b *builder) buildProcesses(ctx context.Context) error {
 		if len(members) == 0 {
 			continue
 		}
-		t := proc.NewTracer(b.cfg.Sys)
+		t := ptrace.NewTracer(b.cfg.Sys)
 		t.Fatal = b.cfg.Fatal
 		b.out.tracers = append(b.out.tracers, t)
 		g.Go(func() error { return b.buildGroup(gctx, t, i, members) })
@@ -290,7 +290,7 @@ func (b *builder) check(ctx context.Context) (stamps map[string]stamp, err error
 }
 
 // buildGroup builds the processes that come from seed number i, with their memory.
-func (b *builder) buildGroup(ctx context.Context, t *proc.Tracer, i int, members []proctree.Process) (err error) {
+func (b *builder) buildGroup(ctx context.Context, t *ptrace.Tracer, i int, members []proctree.Process) (err error) {
 	seed, err := t.Freeze(ctx, b.cfg.Seeds[i])
 	if err != nil {
 		return fmt.Errorf("seed: %w", err)
@@ -346,7 +346,7 @@ func (r *Restored) PIDs() map[int]int {
 }
 
 // Frozen returns the processes, for lampause's own injections before Release. A nil Restored has none.
-func (r *Restored) Frozen() (all []*proc.Frozen) {
+func (r *Restored) Frozen() (all []*ptrace.Frozen) {
 	for i := 0; r != nil && i < len(r.procs); i++ {
 		all = append(all, r.procs[i].f)
 	}

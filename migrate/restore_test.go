@@ -14,15 +14,15 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 const initWord = "serve-as-init"
@@ -233,7 +233,7 @@ func TestRestart(t *testing.T) {
 // it. The program itself looks that none ends too early.
 func TestRestartOfWaits(t *testing.T) {
 	const wait = 1500 * time.Millisecond
-	prog := progtest.Build(t, filepath.Join("..", "internal", "proc", "testdata", "waits.c"))
+	prog := progtest.Build(t, "../process/ptrace/testdata/waits.c")
 	out := output(t)
 	n := namespace(t)
 	p := spawn(t, n, out, prog, "1500")

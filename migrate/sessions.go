@@ -9,16 +9,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/proc/proctree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/proctree"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // family is the skeleton of the processes that come from one seed.
 type family struct {
 	b      *builder
-	spare  int                  // the pid of short-lived helpers
-	frozen map[int]*proc.Frozen // by pid, with zombies and placeholders; 0 is the seed
+	spare  int                    // the pid of short-lived helpers
+	frozen map[int]*ptrace.Frozen // by pid, with zombies and placeholders; 0 is the seed
 	byPID  map[int]*rebuilt
 	out    []*rebuilt      // parents before their children
 	ending []proctree.Step // that created the zombies and placeholders which have not ended yet
@@ -26,7 +26,7 @@ type family struct {
 
 // skeleton clones the process tree from the nth seed: every process with its pid, parent, session and group, but
 // still a copy of the seed.
-func (b *builder) skeleton(ctx context.Context, seed *proc.Frozen, nth int, members []proctree.Process) (_ []*rebuilt, err error) {
+func (b *builder) skeleton(ctx context.Context, seed *ptrace.Frozen, nth int, members []proctree.Process) (_ []*rebuilt, err error) {
 	steps, err := proctree.Plan(members, proctree.OuterSession(b.tree))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", image.ErrMismatch, err)
@@ -34,7 +34,7 @@ func (b *builder) skeleton(ctx context.Context, seed *proc.Frozen, nth int, memb
 	if err := process.LiftLimits(ctx, seed); err != nil {
 		return nil, fmt.Errorf("seed: %w", err)
 	}
-	k := &family{b: b, spare: b.freePID(nth), frozen: map[int]*proc.Frozen{0: seed}, byPID: map[int]*rebuilt{}}
+	k := &family{b: b, spare: b.freePID(nth), frozen: map[int]*ptrace.Frozen{0: seed}, byPID: map[int]*rebuilt{}}
 	defer func() {
 		for _, s := range k.ending {
 			err = errors.Join(err, k.frozen[s.PID].Kill())
@@ -64,12 +64,12 @@ func (k *family) create(ctx context.Context, s proctree.Step) error {
 	case s.From != s.Parent:
 		return k.adopt(ctx, s)
 	case s.From == 0:
-		return k.clone(ctx, s, k.frozen[0], proc.CloneArgs{Flags: unix.CLONE_PARENT})
+		return k.clone(ctx, s, k.frozen[0], ptrace.CloneArgs{Flags: unix.CLONE_PARENT})
 	}
-	return k.clone(ctx, s, k.frozen[s.From], proc.CloneArgs{ExitSignal: unix.SIGCHLD})
+	return k.clone(ctx, s, k.frozen[s.From], ptrace.CloneArgs{ExitSignal: unix.SIGCHLD})
 }
 
-func (k *family) clone(ctx context.Context, s proctree.Step, from *proc.Frozen, args proc.CloneArgs) error {
+func (k *family) clone(ctx context.Context, s proctree.Step, from *ptrace.Frozen, args ptrace.CloneArgs) error {
 	args.SetTID = []int{s.PID}
 	f, err := from.CloneProcess(ctx, args)
 	if err != nil {
@@ -101,11 +101,11 @@ func (k *family) adopt(ctx context.Context, s proctree.Step) error {
 	if err := reap(1); err != nil {
 		return err
 	}
-	between, err := k.frozen[s.From].CloneProcess(ctx, proc.CloneArgs{SetTID: []int{k.spare}})
+	between, err := k.frozen[s.From].CloneProcess(ctx, ptrace.CloneArgs{SetTID: []int{k.spare}})
 	if err != nil {
 		return fmt.Errorf("clone: %w", err)
 	}
-	err = k.clone(ctx, s, between, proc.CloneArgs{ExitSignal: unix.SIGCHLD})
+	err = k.clone(ctx, s, between, ptrace.CloneArgs{ExitSignal: unix.SIGCHLD})
 	return errors.Join(err, proctree.EndHelper(ctx, k.frozen[s.From], between), reap(0))
 }
 
@@ -142,7 +142,7 @@ func (k *family) endZombies(ctx context.Context, list []proctree.Process) (err e
 		k.ending = k.ending[1:]
 		switch i := slices.IndexFunc(list, func(p proctree.Process) bool { return p.PID == s.PID }); {
 		case i >= 0:
-			err = proc.EndWith(ctx, f, list[i].Status)
+			err = ptrace.EndWith(ctx, f, list[i].Status)
 		case s.Parent == 0:
 			err = f.Kill() // init reaps it
 		default:

@@ -12,29 +12,29 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/host/oom"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/oom"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/proc/proctree"
-	"github.com/lampause/lampause/internal/state/bulk"
-	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/anonmem"
+	"github.com/lampause/lampause/process/placement"
+	"github.com/lampause/lampause/process/proctree"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
-// Standby is the skeleton of a pod's processes with their bulk (package bulk), built long before a Restore that
+// Standby is the skeleton of a pod's processes with their bulk (package anonmem), built long before a Restore that
 // takes it over. It is frozen throughout, and has no descriptor and no mapping of a file, so it does not depend
 // on the job's files. Only processes with bulk have executed their program. It is used by one goroutine at a time.
 type Standby struct {
 	b       *builder
 	held    map[int]*held // by pid, for processes that have executed their program
-	version bulk.Version
+	version anonmem.Version
 	score   []byte // the oom_score_adj that the processes get back
 }
 
 // held is the bulk of one process.
 type held struct {
-	f       *proc.Frozen
+	f       *ptrace.Frozen
 	img     *image.Process
 	maps    []image.Mapping
 	nodes   placement.Runs
@@ -60,7 +60,7 @@ func NewStandby(ctx context.Context, cfg Config, m *image.Manifest) (*Standby, e
 		if len(members) == 0 {
 			continue
 		}
-		t := proc.NewTracer(cfg.Sys)
+		t := ptrace.NewTracer(cfg.Sys)
 		t.Fatal = true
 		b.out.tracers = append(b.out.tracers, t)
 		seed, err := t.Freeze(ctx, cfg.Seeds[i])
@@ -84,7 +84,7 @@ func standbySuits(m *image.Manifest) error {
 		switch p := &m.Processes[i]; {
 		case p.Terminal != 0:
 			return fmt.Errorf("%w: process %d has a terminal", image.ErrMismatch, p.PID)
-		case p.ExeObject != 0 && len(bulk.Ranges(p.Maps)) > 0:
+		case p.ExeObject != 0 && len(anonmem.Ranges(p.Maps)) > 0:
 			return fmt.Errorf("%w: the program of process %d was removed", image.ErrMismatch, p.PID)
 		}
 	}
@@ -122,7 +122,7 @@ func executes(pid int, path string) bool {
 func (s *Standby) Spent() bool { return s.b.out.over }
 
 // Version returns the version that s has, or is being brought to.
-func (s *Standby) Version() bulk.Version { return s.version }
+func (s *Standby) Version() anonmem.Version { return s.version }
 
 // Bytes returns how much memory s has, and how much of its version it lacks.
 func (s *Standby) Bytes() (have, lack int64) {
@@ -145,8 +145,8 @@ func (s *Standby) Resident() (n int64) {
 // those that Write has to bring. After an error s can only be killed.
 //
 // Expected errors: those of process.LayoutBare and process.Reshape.
-func (s *Standby) Advance(ctx context.Context, o *bulk.Outline) (bulk.Pages, error) {
-	same, lacking := o.Same, bulk.Pages{}
+func (s *Standby) Advance(ctx context.Context, o *anonmem.Outline) (anonmem.Pages, error) {
+	same, lacking := o.Same, anonmem.Pages{}
 	if o.Base != s.version {
 		same = nil
 	}
@@ -154,7 +154,7 @@ func (s *Standby) Advance(ctx context.Context, o *bulk.Outline) (bulk.Pages, err
 	shape := placement.Expect(o.Shape)
 	for _, p := range s.b.out.procs {
 		img := shape.Process(p.img.PID)
-		next := process.Ahead(img, bulk.Is)
+		next := process.Ahead(img, anonmem.Is)
 		h := s.held[img.PID]
 		if h == nil && len(next) == 0 {
 			continue
@@ -165,7 +165,7 @@ func (s *Standby) Advance(ctx context.Context, o *bulk.Outline) (bulk.Pages, err
 			s.held[img.PID], err = h, h.execute(ctx)
 		}
 		if err == nil {
-			err = h.advance(ctx, next, kernel.Intersect(kernel.Joined(o.Present[img.PID]), bulk.Ranges(img.Maps)), same[img.PID])
+			err = h.advance(ctx, next, kernel.Intersect(kernel.Joined(o.Present[img.PID]), anonmem.Ranges(img.Maps)), same[img.PID])
 		}
 		if err == nil {
 			h.nodes, err = placement.Of(img.Placement), placement.KeepSmall(ctx, h.f, img, h.present, h.filled)
@@ -206,8 +206,8 @@ func (h *held) advance(ctx context.Context, next []image.Mapping, present, same 
 
 // Write stores pages that Advance asked for. fill gets the function that does so, and may call it from several
 // goroutines. What was stored counts even if fill fails.
-func (s *Standby) Write(fill func(bulk.Access) error) error {
-	b, stored := s.b, bulk.Pages{}
+func (s *Standby) Write(fill func(anonmem.Access) error) error {
+	b, stored := s.b, anonmem.Pages{}
 	err := fill(func(pid int, local [][]byte, remote []kernel.Range) error {
 		h := s.held[pid]
 		if h == nil || slices.ContainsFunc(remote, func(r kernel.Range) bool { return !within(h.present, r) }) {
@@ -260,11 +260,11 @@ func clip(list []kernel.Range, r kernel.Range) (out []kernel.Range) {
 // OutlineOf returns the outline of an image. before, which may be nil, is that of another epoch of the pod.
 //
 // Expected errors: image.ErrIncomplete.
-func OutlineOf(r, before *image.Reader) (*bulk.Outline, error) {
+func OutlineOf(r, before *image.Reader) (*anonmem.Outline, error) {
 	m := r.Manifest()
-	o := &bulk.Outline{Version: bulk.OfEpoch(m.Epoch), Shape: m, Present: bulk.Pages{}, Same: bulk.Pages{}}
+	o := &anonmem.Outline{Version: anonmem.OfEpoch(m.Epoch), Shape: m, Present: anonmem.Pages{}, Same: anonmem.Pages{}}
 	if before != nil {
-		o.Base = bulk.OfEpoch(before.Manifest().Epoch)
+		o.Base = anonmem.OfEpoch(before.Manifest().Epoch)
 	}
 	for i := range m.Processes {
 		p := &m.Processes[i]
@@ -276,7 +276,7 @@ func OutlineOf(r, before *image.Reader) (*bulk.Outline, error) {
 			return nil, err
 		}
 		data, zeroes := toStore(p, pages)
-		o.Present[p.PID] = kernel.Intersect(kernel.Joined(slices.Concat(data, zeroes)), bulk.Ranges(p.Maps))
+		o.Present[p.PID] = kernel.Intersect(kernel.Joined(slices.Concat(data, zeroes)), anonmem.Ranges(p.Maps))
 		if before == nil {
 			continue
 		}
@@ -294,8 +294,8 @@ func OutlineOf(r, before *image.Reader) (*bulk.Outline, error) {
 // Load is Write from an image.
 //
 // Expected errors: those of image.PageReader.Each.
-func (s *Standby) Load(ctx context.Context, r *image.Reader, pages bulk.Pages) error {
-	return s.Write(func(write bulk.Access) error {
+func (s *Standby) Load(ctx context.Context, r *image.Reader, pages anonmem.Pages) error {
+	return s.Write(func(write anonmem.Access) error {
 		g, ctx := errgroup.WithContext(ctx)
 		g.SetLimit(image.Workers())
 		all := pages.Bytes()
@@ -351,7 +351,7 @@ func (s *Standby) Kill(ctx context.Context) error {
 	}
 	err := s.Close()
 	for _, p := range s.b.out.procs {
-		err = errors.Join(err, proc.AwaitReaped(ctx, p.f.PID))
+		err = errors.Join(err, ptrace.AwaitReaped(ctx, p.f.PID))
 	}
 	return err
 }

@@ -11,10 +11,10 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/state/restore"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/process/restore"
 )
 
 // state restores the rest of the kernel's state of the processes, with b as the restore.Target. What the
@@ -72,7 +72,7 @@ func (b *builder) FinishProcesses(ctx context.Context) error {
 	return b.each(ctx, b.kept, func(ctx context.Context, p *rebuilt) error { return process.PermitReaders(ctx, p.f, p.img) })
 }
 
-func (b *builder) Each(ctx context.Context, fn func(*proc.Frozen, *image.Process) error) error {
+func (b *builder) Each(ctx context.Context, fn func(*ptrace.Frozen, *image.Process) error) error {
 	return b.each(ctx, func(_ context.Context, p *rebuilt) error { return fn(p.f, p.img) })
 }
 

@@ -9,14 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/placement"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Inside runs fn with the first seed frozen.
-func (b *builder) Inside(ctx context.Context, fn func(f *proc.Frozen) error) (err error) {
-	t := proc.NewTracer(b.cfg.Sys)
+func (b *builder) Inside(ctx context.Context, fn func(f *ptrace.Frozen) error) (err error) {
+	t := ptrace.NewTracer(b.cfg.Sys)
 	defer func() { err = errors.Join(err, t.Close()) }()
 	f, err := t.Freeze(ctx, b.cfg.Seeds[0])
 	if err != nil {
@@ -34,7 +34,7 @@ func (b *builder) buildSysV(ctx context.Context) error {
 	if v == nil || len(v.Segments)+len(v.Semaphores)+len(v.Queues) == 0 {
 		return nil
 	}
-	return b.Inside(ctx, func(f *proc.Frozen) error {
+	return b.Inside(ctx, func(f *ptrace.Frozen) error {
 		if err := b.claimSysV(ctx, f); err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ func (b *builder) buildSysV(ctx context.Context) error {
 
 // claimSysV checks that the ids of the image's objects are free and records those objects, so that any
 // that a failure leaves behind can be removed.
-func (b *builder) claimSysV(ctx context.Context, f *proc.Frozen) error {
+func (b *builder) claimSysV(ctx context.Context, f *ptrace.Frozen) error {
 	live, err := f.ReadSysV(ctx)
 	if err != nil {
 		return fmt.Errorf("system V objects: %w", err)
@@ -86,7 +86,7 @@ func sysVNames(v *image.SysV) (names []string) {
 	return names
 }
 
-func (b *builder) fillSegment(ctx context.Context, f *proc.Frozen, x *image.SysVSegment) (err error) {
+func (b *builder) fillSegment(ctx context.Context, f *ptrace.Frozen, x *image.SysVSegment) (err error) {
 	pages, err := b.r.Object(x.Object)
 	if err != nil {
 		return err
@@ -132,7 +132,7 @@ func (b *builder) undoSysV(ctx context.Context) error {
 	if len(v.Segments)+len(v.Semaphores)+len(v.Queues) == 0 {
 		return nil
 	}
-	return b.Inside(context.WithoutCancel(ctx), func(f *proc.Frozen) error {
+	return b.Inside(context.WithoutCancel(ctx), func(f *ptrace.Frozen) error {
 		return process.RemoveSysV(context.WithoutCancel(ctx), f, v)
 	})
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/bulk"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/anonmem"
 )
 
 // takesOver reports whether the processes come from Config.Standby. One that is of no use is killed: it has
@@ -17,7 +17,7 @@ import (
 func (b *builder) takesOver(ctx context.Context) (bool, error) {
 	s := b.cfg.Standby
 	if s != nil && b.vdso == nil && s.Fits(b.m) {
-		if _, lack := s.Bytes(); lack == 0 && s.version == bulk.OfEpoch(b.m.Epoch) {
+		if _, lack := s.Bytes(); lack == 0 && s.version == anonmem.OfEpoch(b.m.Epoch) {
 			return true, nil
 		}
 	}
@@ -44,12 +44,12 @@ func (b *builder) takeOver(ctx context.Context, s *Standby) error {
 		if s.held[p.img.PID] == nil {
 			err = b.layout(ctx, p)
 		} else if err = os.WriteFile(procfs.Path(p.f.PID, "oom_score_adj"), s.score, 0); err == nil {
-			err = process.LayoutRest(ctx, p.f, p.img, b.backing(ctx), bulk.Is)
+			err = process.LayoutRest(ctx, p.f, p.img, b.backing(ctx), anonmem.Is)
 		}
 		if err != nil {
 			return err
 		}
-		_, err = b.fill(ctx, p, bulk.Ranges(p.img.Maps))
+		_, err = b.fill(ctx, p, anonmem.Ranges(p.img.Maps))
 		return err
 	})
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/lampause/lampause/internal/proc/proctree"
+	"github.com/lampause/lampause/process/proctree"
 )
 
 // zombies recreates the children of p that had ended and were not yet reaped, unless the skeleton has them.

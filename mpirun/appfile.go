@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
 )
 

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/config"
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/usertext/nearest"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/config"
+	"github.com/lampause/lampause/internal/base/usertext/nearest"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/mpilib"
 )
 
 // fail returns an error that carries mpirun's exit status.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/config"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/config"
 	"github.com/lampause/lampause/job"
 )
 

@@ -3,8 +3,8 @@ package mpirun
 import (
 	"context"
 
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/journal"
 )
 

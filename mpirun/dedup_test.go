@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/faketime"
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/faketime"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // send passes text[from:to] in frames of random sizes.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/mpilib"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // fabricOff is the value of --fabric that overrules a preset.

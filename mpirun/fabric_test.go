@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/mpi/mpilib"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 func TestFabricOption(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/mpilib"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/mpilib"
 )
 
 // servedMPI refuses a program whose MPI library cannot talk to this launcher: each of

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // A program of Open MPI is not run as ranks that would not find each other, wherever it

@@ -11,12 +11,12 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/lampause/lampause/internal/hostfile"
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/mpilib/mpich"
-	"github.com/lampause/lampause/internal/private"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/api/hostfile"
+	"github.com/lampause/lampause/internal/api/private"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/mpilib"
+	"github.com/lampause/lampause/mpi/mpilib/mpich"
 )
 
 const noCluster = "network namespaces are forbidden here, so the job has no cluster"

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/lampause/lampause/internal/hostfile"
-	"github.com/lampause/lampause/internal/private"
+	"github.com/lampause/lampause/internal/api/hostfile"
+	"github.com/lampause/lampause/internal/api/private"
 	"github.com/lampause/lampause/job"
 )
 

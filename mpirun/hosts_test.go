@@ -3,7 +3,7 @@ package mpirun
 import (
 	"testing"
 
-	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/internal/api/hostfile"
 	"github.com/lampause/lampause/job"
 )
 

@@ -8,10 +8,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lampause/lampause/internal/config"
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/internal/api/config"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/mpilib"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // launched is a command line for a launcher that runs inside the job. It is passed on as the user

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // What is lampause's is taken out of a command line; the rest is the launcher's, word

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/mpilib/mpich"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/mpilib"
+	"github.com/lampause/lampause/mpi/mpilib/mpich"
 )
 
 // launcher is an MPI's own launcher, which runs inside the job.

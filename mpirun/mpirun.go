@@ -13,12 +13,12 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/config"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/paths"
-	"github.com/lampause/lampause/internal/startfiles"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/engine/startfiles"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/config"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/paths"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 )
 

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/internal/hostfile"
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/api/hostfile"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/mpilib"
 )
 
 // program is one of the programs of a command line; most have only one.

@@ -15,11 +15,11 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/lampause/lampause/internal/check/controltest"
-	"github.com/lampause/lampause/internal/check/faketime"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/paths"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/controltest"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // reader is the far end of a test: what was printed, and the notices.

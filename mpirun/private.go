@@ -11,8 +11,8 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/lampause/lampause/internal/private"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/api/private"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 )
 

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/controltest"
-	"github.com/lampause/lampause/internal/check/faketime"
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/controltest"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // What is told of a job as its protection changes, in turn.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/controltest"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/paths"
+	"github.com/lampause/lampause/test/controltest"
 )
 
 func TestClientAfterAKilledOne(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
 )
 

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/controltest"
-	"github.com/lampause/lampause/internal/check/faketime"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/paths"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/controltest"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 func TestLittleOutputIsAcknowledged(t *testing.T) {

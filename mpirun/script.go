@@ -8,9 +8,9 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/mpilib"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // inScript reports whether this process is part of a protected program, whose checkpoint has to hold the ranks.

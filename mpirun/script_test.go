@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // Without a cluster, the launcher is that of the program's MPI wherever the command line names the program, and it gets

@@ -18,12 +18,12 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/check/controltest"
-	"github.com/lampause/lampause/internal/check/faketime"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/paths"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/controltest"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // fakeJob is the lamd of a cluster with one job, number 3.

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/faketime"
-	"github.com/lampause/lampause/internal/config"
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/config"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // deaf is a full pipe that nobody reads. Its first writer sends signals.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/api/paths"
 )
 
 // TestToSrun: only the script of a job with several nodes and no cluster has one booted, and only

@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/rankenv"
-	"github.com/lampause/lampause/internal/startfiles"
+	"github.com/lampause/lampause/engine/startfiles"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // buildSpec turns options into a Spec. environ and dir are those of this

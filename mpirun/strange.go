@@ -8,10 +8,10 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/host/limits"
-	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/kernel/limits"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // inherited is what this process has from its shell, for the ranks. A login node limits

@@ -4,9 +4,9 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/mpilib"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 const libraryOption = "mpi-library"

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
 )
 

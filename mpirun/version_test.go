@@ -4,8 +4,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/api/paths"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 func TestPositionsVersion(t *testing.T) {

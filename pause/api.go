@@ -8,17 +8,17 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/fileid"
+	"github.com/lampause/lampause/internal/files/fileid"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/container"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/state/scratch"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/rollback"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/container"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/scratch"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // Errors of the steps; match with errors.Is.
@@ -74,7 +74,7 @@ type Config struct {
 	Started time.Time
 
 	// Servers says that a connection to a unix socket outside is no obstacle: a recovery resets it. One to a
-	// name service never is, and comes back closed. For TCP, see stream.Streams.Within.
+	// name service never is, and comes back closed. For TCP, see socket.Streams.Within.
 	Servers bool
 
 	// ImagesInMemory says that images and replicas are stored on a file system in memory: copies leave
@@ -85,7 +85,7 @@ type Config struct {
 	Fatal bool
 
 	Sys     *kernel.Sys     // nil: plain kernel calls
-	Streams *stream.Streams // nil: TCP sockets are obstacles
+	Streams *socket.Streams // nil: TCP sockets are obstacles
 
 	// Files says what a rollback does with regular files that the ranks have open: "truncate" (default,
 	// also "undo"; offset and length back), "seek" (offset only), "verify" (a file changed since is an
@@ -162,7 +162,7 @@ type External struct {
 
 // Report is the result of a step.
 type Report struct {
-	Marks     []stream.Mark      // TCP ends: Freeze, CaptureSend, CaptureRecv, Stop
+	Marks     []socket.Mark      // TCP ends: Freeze, CaptureSend, CaptureRecv, Stop
 	TimesMS   map[string]float64 // parts of the step
 	Bytes     int64              // Freeze: anonymous and shared memory; CaptureRecv: memory and scratch files kept of the epoch; Rollback: memory put back
 	Copied    int64              // CaptureRecv: memory copied for it, the rest had not changed

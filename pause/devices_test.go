@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel/devices"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // withDevice returns a program that has taken a device since epoch 1.

@@ -13,10 +13,10 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/snapshot"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // diskCase is a program whose memory is never copied, and why it is held.
@@ -100,7 +100,7 @@ func diskCheckpoint(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch, c *d
 		t.Fatalf("epoch %d: held %v, %q, %d bytes", e, r.Held, r.Backing, r.Bytes)
 	}
 	want := frozenMemory(t, pod)
-	_, err := pod.Resume(ctx, e, []stream.Mark{})
+	_, err := pod.Resume(ctx, e, []socket.Mark{})
 	if r.Held != errors.Is(err, ErrOrder) || !r.Held && err != nil {
 		t.Fatalf("epoch %d: resume before the write: %v", e, err)
 	}
@@ -122,7 +122,7 @@ func diskCheckpoint(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch, c *d
 	if early {
 		err = pod.Commit(ctx, e)
 	}
-	if _, rerr := pod.Resume(ctx, e, []stream.Mark{}); err != nil || rerr != nil {
+	if _, rerr := pod.Resume(ctx, e, []socket.Mark{}); err != nil || rerr != nil {
 		t.Fatal(err, rerr)
 	}
 	if !early {
@@ -237,7 +237,7 @@ func TestDiskKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, pid := range pids {
-		if !proc.Ended(pid) {
+		if !ptrace.Ended(pid) {
 			t.Errorf("process %d lives", pid)
 		}
 	}
@@ -285,7 +285,7 @@ func TestWriteWithoutMarks(t *testing.T) {
 	pod.state = State{Phase: Captured, Tentative: 1, Last: 1}
 	pod.tentative = &keptEpoch{Snapshot: &snapshot.Snapshot{}, epoch: 1}
 	pod.tentative.whole = true
-	pod.tentative.Record = stream.FromDescriptions([]image.Description{{Kind: image.FDTCP, TCP: &image.TCPEnd{Remote: "10.0.0.1:1"}}})
+	pod.tentative.Record = socket.FromDescriptions([]image.Description{{Kind: image.FDTCP, TCP: &image.TCPEnd{Remote: "10.0.0.1:1"}}})
 	if _, err := pod.Write(t.Context(), 1, nil, image.Options{}, Extra{}); !errors.Is(err, ErrOrder) {
 		t.Errorf("write: %v", err)
 	}

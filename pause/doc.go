@@ -1,6 +1,6 @@
 // Package pause takes coordinated checkpoints of the ranks of one pod and rolls
 // the same live processes back to a checkpoint: the job pause. It works
-// from the outside, through internal/proc; the programs do not cooperate.
+// from the outside, through process/ptrace; the programs do not cooperate.
 //
 // # Phases
 //

@@ -13,7 +13,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 func touch(t *testing.T, dir, name string) {
@@ -79,7 +79,7 @@ func TestEndedSince(t *testing.T) {
 		t.Fatalf("children %v, %v", kids, err)
 	}
 	touch(t, dir, "go")
-	await(t, "the child ends", func() bool { return proc.Ended(kids[0]) })
+	await(t, "the child ends", func() bool { return ptrace.Ended(kids[0]) })
 	if _, err := pod.Stop(testCtx(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func TestFirstThreadEnded(t *testing.T) {
 		return err != nil || st.State == 'Z'
 	})
 	pod, _ := newPod(t, nil, p)
-	if _, err := pod.Freeze(testCtx(t), 1); !errors.Is(err, proc.ErrUnsupported) {
+	if _, err := pod.Freeze(testCtx(t), 1); !errors.Is(err, ptrace.ErrUnsupported) {
 		t.Errorf("%v", err)
 	}
 	touch(t, dir, "end")

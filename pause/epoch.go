@@ -7,11 +7,11 @@ import (
 	"sync"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/rollback"
 	"github.com/lampause/lampause/pause/internal/snapshot"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // keptEpoch is the tentative or the committed epoch of a Pod, whose mutex guards the first fields.
@@ -112,7 +112,7 @@ func (p *Pod) commit() {
 func (p *Pod) adopt(ctx context.Context, a args) error {
 	rec := a.record
 	if rec == nil && p.cfg.Streams != nil {
-		rec = stream.FromDescriptions(a.reader.Manifest().Descriptions)
+		rec = socket.FromDescriptions(a.reader.Manifest().Descriptions)
 	}
 	snap, err := snapshot.Adopt(p.tree, a.reader, rec, a.record != nil)
 	if err == nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // copies lists the processes that forks of the program made and that still
@@ -55,7 +55,7 @@ func TestForkedCopies(t *testing.T) {
 	for e := job.Epoch(1); e <= 10; e++ {
 		ctx := testCtx(t)
 		frozen := captureFrozen(t, pod, e)
-		if _, err := pod.Resume(ctx, e, []stream.Mark{}); err != nil {
+		if _, err := pod.Resume(ctx, e, []socket.Mark{}); err != nil {
 			t.Fatal(err)
 		}
 		if rnd.IntN(4) == 0 { // given up while the copy is under way
@@ -288,7 +288,7 @@ func forkVanished(t *testing.T, backing Backing) {
 	if err := unix.Kill(made[0], unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := pod.Resume(ctx, 1, []stream.Mark{}); err != nil {
+	if _, err := pod.Resume(ctx, 1, []socket.Mark{}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := pod.Write(ctx, 1, dir, image.Options{}, Extra{}); err == nil {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // TestOthersFilesUntouched takes back what a program did with its files, and
@@ -206,7 +206,7 @@ func adopting(t *testing.T, pod *Pod, images *image.JobDir, p *program) *Pod {
 	}
 	log := zerolog.New(zerolog.NewTestWriter(t))
 	sys := kernel.New(nil)
-	second := New(Config{Job: 1, Sys: sys, Log: log, Streams: stream.NewTree(sys, log)})
+	second := New(Config{Job: 1, Sys: sys, Log: log, Streams: socket.NewTree(sys, log)})
 	t.Cleanup(func() { _ = second.Close() })
 	second.SetRanks([]Rank{{PID: p.pid()}}, p.ext)
 	r, err := images.Open(1, 0)

@@ -10,11 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/process/socket"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestIncrements writes image after image of a running program, also after
@@ -76,7 +76,7 @@ func writeCheckpoint(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch) *jo
 		func() (*Report, error) { return pod.Freeze(ctx, e) },
 		func() (*Report, error) { return pod.CaptureSend(ctx, e) },
 		func() (*Report, error) { return pod.CaptureRecv(ctx, e) },
-		func() (*Report, error) { return pod.Resume(ctx, e, []stream.Mark{}) },
+		func() (*Report, error) { return pod.Resume(ctx, e, []socket.Mark{}) },
 	} {
 		if _, err := s(); err != nil {
 			t.Fatal(err)

@@ -4,15 +4,15 @@ import (
 	"context"
 	"errors"
 
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // marks returns the TCP ends.
-func (p *Pod) marks() []stream.Mark {
+func (p *Pod) marks() []socket.Mark {
 	if p.sockets == nil {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (p *Pod) look(ctx context.Context, obs *tree.Obstacles) (err error) {
 	}
 	o := fdtable.Options{Options: kinds, Files: cfg.Files, Own: snapshot.Dirs(cfg.Own).Contain, Removed: cfg.Removed, HiddenLinks: cfg.HiddenLinks}
 	if cfg.Streams != nil {
-		o.ScanTCP = func(procs []stream.Process) (_ *stream.Set, err error) {
+		o.ScanTCP = func(procs []socket.Process) (_ *socket.Set, err error) {
 			scan := cfg.Streams.Scan
 			if p.state.Phase == Stopped {
 				scan = cfg.Streams.ScanForRestore

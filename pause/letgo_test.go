@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // TestStopAfterRefusedResume: a resume whose marks do not fit fails when the
@@ -25,8 +25,8 @@ func TestStopAfterRefusedResume(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	pod.tentative.Record = &stream.Record{Ends: []stream.End{{TCP: &image.TCPEnd{Local: "10.0.0.1:1", Remote: "10.0.0.2:2"}}}}
-	if _, err := pod.Resume(ctx, 2, []stream.Mark{}); err == nil {
+	pod.tentative.Record = &socket.Record{Ends: []socket.End{{TCP: &image.TCPEnd{Local: "10.0.0.1:1", Remote: "10.0.0.2:2"}}}}
+	if _, err := pod.Resume(ctx, 2, []socket.Mark{}); err == nil {
 		t.Fatal("resumed")
 	}
 	runsFree(t, p.pid(), "resume")

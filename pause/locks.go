@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // Lock is a file lock that a frozen process holds.

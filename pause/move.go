@@ -9,15 +9,15 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/state/bulk"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/anonmem"
 )
 
 // Pods move while the job runs. The bulk of their memory goes ahead to a standby, in rounds of Survey and
@@ -28,7 +28,7 @@ import (
 
 // outlined is the last outline that was given out.
 type outlined struct {
-	version bulk.Version
+	version anonmem.Version
 	bulk    map[int]*memory.Bulk
 	procs   map[int]origin // by pid in the pod
 	still   *keptEpoch     // nil for a survey
@@ -38,7 +38,7 @@ type outlined struct {
 // last outline or the committed epoch.
 //
 // Expected errors: ErrOrder; *Refusal.
-func (p *Pod) Survey(ctx context.Context, base bulk.Version) (_ *bulk.Outline, err error) {
+func (p *Pod) Survey(ctx context.Context, base anonmem.Version) (_ *anonmem.Outline, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.state.position() != (Position{Running, NoEpoch}) {
@@ -65,13 +65,13 @@ func (p *Pod) Survey(ctx context.Context, base bulk.Version) (_ *bulk.Outline, e
 	if err != nil {
 		return nil, err
 	}
-	return p.outline(snap, &outlined{version: bulk.Version(rand.Text()), bulk: found}, base)
+	return p.outline(snap, &outlined{version: anonmem.Version(rand.Text()), bulk: found}, base)
 }
 
 // Outline is Survey for a still epoch.
 //
 // Expected errors: ErrOrder; *Refusal.
-func (p *Pod) Outline(epoch job.Epoch, base bulk.Version) (*bulk.Outline, error) {
+func (p *Pod) Outline(epoch job.Epoch, base anonmem.Version) (*anonmem.Outline, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := cmp.Or(p.standsAt(epoch), p.refuseScratch()); err != nil {
@@ -82,7 +82,7 @@ func (p *Pod) Outline(epoch job.Epoch, base bulk.Version) (*bulk.Outline, error)
 			return nil, &Refusal{Obstacles: []string{fmt.Sprintf("the ranks share the deleted file %s with another node", o.Name)}}
 		}
 	}
-	return p.outline(p.tentative.Snapshot, &outlined{version: bulk.OfEpoch(epoch), bulk: p.tentative.Bulk(), still: p.tentative}, base)
+	return p.outline(p.tentative.Snapshot, &outlined{version: anonmem.OfEpoch(epoch), bulk: p.tentative.Bulk(), still: p.tentative}, base)
 }
 
 // refuseScratch refuses to move a pod with files on the node's own disks. A later return to the committed epoch
@@ -100,18 +100,18 @@ func (p *Pod) refuseScratch() error {
 	return nil
 }
 
-func (p *Pod) outline(snap *snapshot.Snapshot, now *outlined, base bulk.Version) (*bulk.Outline, error) {
+func (p *Pod) outline(snap *snapshot.Snapshot, now *outlined, base anonmem.Version) (*anonmem.Outline, error) {
 	var before map[int]*memory.Bulk
 	if p.outlined != nil && p.outlined.version == base {
 		before = p.outlined.bulk
-	} else if p.committed != nil && bulk.OfEpoch(p.committed.epoch) == base {
+	} else if p.committed != nil && anonmem.OfEpoch(p.committed.epoch) == base {
 		before = p.committed.Bulk()
 	}
 	shape, err := snap.Shape()
 	if err != nil {
 		return nil, err
 	}
-	o := &bulk.Outline{Version: now.version, Base: base, Shape: shape, Present: bulk.Pages{}, Same: bulk.Pages{}}
+	o := &anonmem.Outline{Version: now.version, Base: base, Shape: shape, Present: anonmem.Pages{}, Same: anonmem.Pages{}}
 	now.procs = map[int]origin{}
 	for _, c := range snap.Procs {
 		pid, q := c.Image.PID, p.tree.Known(c.PID)
@@ -177,7 +177,7 @@ func (p *Pod) StopStill(ctx context.Context, epoch job.Epoch) (*Report, error) {
 // Rejoin takes the place of Rollback after StopStill. Only the connections are set anew, as those of the pods
 // that have moved are.
 //
-// Expected errors: ErrOrder; those of stream.Streams.Restore. Stop and Rollback may follow.
+// Expected errors: ErrOrder; those of socket.Streams.Restore. Stop and Rollback may follow.
 func (p *Pod) Rejoin(ctx context.Context, epoch job.Epoch, generation uint64) (*Report, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

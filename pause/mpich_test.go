@@ -17,11 +17,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/socket"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // mpiJob is a job that MPICH's own launcher started.
@@ -132,7 +132,7 @@ func checkpointMPI(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch) *Repo
 		t.Logf("%v", r.TimesMS)
 		marks = r
 	}
-	peers, err := stream.Pair(map[job.PodIndex][]stream.Mark{0: marks.Marks})
+	peers, err := socket.Pair(map[job.PodIndex][]socket.Mark{0: marks.Marks})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,7 +167,7 @@ func TestMPICH(t *testing.T) {
 	t.Setenv("GATE", gate)
 	j := startMPI(t, mpiexec, exe, 2, steps)
 	log := zerolog.New(zerolog.NewTestWriter(t))
-	pod := New(Config{Job: 1, Node: "n1", Incarnation: 1, Streams: stream.New(nil, -1, log), Log: log})
+	pod := New(Config{Job: 1, Node: "n1", Incarnation: 1, Streams: socket.New(nil, -1, log), Log: log})
 	defer func() { _ = pod.Close() }()
 	pod.SetRanks(j.ranks, j.ext)
 	dir, err := image.OpenJob(t.TempDir(), 1)

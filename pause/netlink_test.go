@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // TestNetlinkPasses: a checkpoint that comes while a program looks up a name is tried again. It

@@ -1,6 +1,6 @@
 package pause
 
-import "github.com/lampause/lampause/internal/podapi"
+import "github.com/lampause/lampause/internal/api/podapi"
 
 // Phase is the state of the ranks of a pod.
 type Phase string
@@ -11,7 +11,7 @@ const (
 	FrozenAt   Phase = "frozen"      // a checkpoint has begun
 	Sent       Phase = "sent"        // send queues are captured
 	Captured   Phase = "captured"    // everything is captured
-	Torn       Phase = "torn"        // connections were left half-way (stream.ErrTorn): only a recovery follows
+	Torn       Phase = "torn"        // connections were left half-way (socket.ErrTorn): only a recovery follows
 	Stopped    Phase = "stopped"     // a recovery has begun
 	RolledBack Phase = "rolled-back" // restored, waiting for the release
 )

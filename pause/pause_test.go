@@ -16,13 +16,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/process/socket"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestMain keeps descriptors that the shell left open away from the programs
@@ -182,7 +182,7 @@ func capture(ctx context.Context, pod *Pod, e job.Epoch) (*Report, error) {
 	}
 	steps := []func(context.Context, job.Epoch) (*Report, error){
 		pod.CaptureSend, pod.CaptureRecv,
-		func(ctx context.Context, e job.Epoch) (*Report, error) { return pod.Resume(ctx, e, []stream.Mark{}) },
+		func(ctx context.Context, e job.Epoch) (*Report, error) { return pod.Resume(ctx, e, []socket.Mark{}) },
 	}
 	var r *Report
 	for _, s := range steps {

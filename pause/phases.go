@@ -9,12 +9,12 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // freeze stops the ranks for a checkpoint, a recovery or a suspension.
@@ -123,7 +123,7 @@ func (p *Pod) thaw(ctx context.Context, e Event, a args, r *Report) error {
 	if e.Op == podapi.OpResume {
 		unsettled = p.settleStreams(ctx, a, r)
 	}
-	if errors.Is(unsettled, stream.ErrTorn) {
+	if errors.Is(unsettled, socket.ErrTorn) {
 		p.state.Phase = Torn
 		return unsettled
 	}
@@ -202,14 +202,14 @@ func (p *Pod) Close() error {
 // settleStreams captures the promoted connections and promotes others, at the end of a stall. The new
 // sockets do not change the epoch: a rollback finds the epoch's sockets closed.
 //
-// Expected errors: those of stream.Set.Settle.
+// Expected errors: those of socket.Set.Settle.
 func (p *Pod) settleStreams(ctx context.Context, a args, r *Report) (err error) {
 	snap := p.tentative
 	if snap == nil || snap.Record == nil || p.sockets == nil {
 		return nil
 	}
 	begin := time.Now()
-	r.Promoted, err = p.sockets.Settle(ctx, snap.Record, a.peers, stream.Settling{
+	r.Promoted, err = p.sockets.Settle(ctx, snap.Record, a.peers, socket.Settling{
 		Name: strconv.FormatUint(uint64(snap.epoch), 10), Promote: a.promote,
 		Replace: func(ctx context.Context, sockets map[uint64]int) error {
 			files := make(map[uint64]*fdstore.File, len(sockets))

@@ -8,15 +8,15 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/state/scratch"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/inputs"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/scratch"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // Pod checkpoints and rolls back the ranks of one pod. Make one with New, tell
@@ -38,9 +38,9 @@ type Pod struct {
 	tentative *keptEpoch            // of state.Tentative
 	committed *keptEpoch            // of state.Committed
 	inventory *fdtable.Table        // of the stall under way
-	sockets   *stream.Set           // likewise; nil without Streams
+	sockets   *socket.Set           // likewise; nil without Streams
 	lingering time.Time             // since when the ranks linger (stand.go); zero if they do not
-	back      *stream.Restored      // the sockets, between Rollback and Release
+	back      *socket.Restored      // the sockets, between Rollback and Release
 	reports   map[podapi.Op]*Report // last answer of each op
 	written   *job.Written          // answer of the last Write
 	history   fdkind.History        // of descriptors
@@ -139,9 +139,9 @@ func (p *Pod) CaptureRecv(ctx context.Context, epoch job.Epoch) (*Report, error)
 //
 // Expected errors: ErrOrder, also when the epoch is held and not written, without
 // Config.Lingered; *Refusal when the marks do not fit (the ranks run
-// all the same; Abandon the epoch); stream.ErrTorn, with promoted connections (the ranks stay
+// all the same; Abandon the epoch); socket.ErrTorn, with promoted connections (the ranks stay
 // frozen until a recovery).
-func (p *Pod) Resume(ctx context.Context, epoch job.Epoch, peers []stream.Mark) (*Report, error) {
+func (p *Pod) Resume(ctx context.Context, epoch job.Epoch, peers []socket.Mark) (*Report, error) {
 	return p.do(ctx, Event{podapi.OpResume, epoch}, args{peers: peers})
 }
 
@@ -149,7 +149,7 @@ func (p *Pod) Resume(ctx context.Context, epoch job.Epoch, peers []stream.Mark) 
 // can. Every pod of the job must be resumed this way.
 //
 // Expected errors: those of Resume.
-func (p *Pod) ResumePromoting(ctx context.Context, epoch job.Epoch, peers []stream.Mark) (*Report, error) {
+func (p *Pod) ResumePromoting(ctx context.Context, epoch job.Epoch, peers []socket.Mark) (*Report, error) {
 	return p.do(ctx, Event{podapi.OpResume, epoch}, args{peers: peers, promote: true})
 }
 
@@ -157,7 +157,7 @@ func (p *Pod) ResumePromoting(ctx context.Context, epoch job.Epoch, peers []stre
 // the image was taken. The image does not record that stop.
 //
 // Expected errors: those of Resume.
-func (p *Pod) ResumeStopped(ctx context.Context, epoch job.Epoch, peers []stream.Mark) (*Report, error) {
+func (p *Pod) ResumeStopped(ctx context.Context, epoch job.Epoch, peers []socket.Mark) (*Report, error) {
 	return p.do(ctx, Event{podapi.OpResume, epoch}, args{peers: peers, stopped: true})
 }
 
@@ -225,12 +225,12 @@ func (p *Pod) ReleaseStopped(ctx context.Context) (*Report, error) {
 
 // Adopt takes over a pod whose ranks were rebuilt by migrate/ from the image that r reads, so that a
 // second loss finds them as survivors. r belongs to the Pod from now on. rec is the current state of
-// the connections (stream.Restored.Record), or nil if the ranks have run since they were built: then
+// the connections (socket.Restored.Record), or nil if the ranks have run since they were built: then
 // every connection is recreated, and files are looked up as the image describes them. Call SetRanks
 // first, and Adopt before the next step; with rec, call Adopt before the ranks are released.
 //
 // Expected errors: ErrOrder.
-func (p *Pod) Adopt(ctx context.Context, r *image.Reader, rec *stream.Record) error {
+func (p *Pod) Adopt(ctx context.Context, r *image.Reader, rec *socket.Record) error {
 	_, err := p.do(ctx, Event{opAdopt, r.Manifest().Epoch}, args{reader: r, record: rec})
 	return err
 }

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestPrograms rolls programs back that nobody here wrote. Each is a shell

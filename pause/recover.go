@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/rollback"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // Load puts the anonymous memory of stopped ranks back to the epoch, which is most of the work of a
@@ -57,7 +57,7 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) (err error) {
 	if err := p.look(ctx, &tree.Obstacles{}); err != nil { // obstacles are ignored: the rollback discards their cause
 		return err
 	}
-	connections := func() (_ *stream.Restored, err error) {
+	connections := func() (_ *socket.Restored, err error) {
 		if p.cfg.Streams != nil && snap.Record != nil {
 			p.back, err = p.cfg.Streams.Restore(ctx, snap.Record, p.sockets, a.generation)
 			p.sockets = nil // Restored closes it

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // TestDiskLimited has a program in a control group with a limit: where both versions

@@ -7,17 +7,17 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/pause/internal/timing"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // args are what a step needs besides its event.
 type args struct {
-	peers      []stream.Mark
+	peers      []socket.Mark
 	generation uint64
 	reader     *image.Reader
-	record     *stream.Record
+	record     *socket.Record
 	stopped    bool // of a release
 	held       bool // of a freeze
 	still      bool // likewise

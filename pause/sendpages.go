@@ -11,7 +11,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/bulk"
+	"github.com/lampause/lampause/process/anonmem"
 )
 
 // origin is a process that pages are read from.
@@ -25,7 +25,7 @@ type origin struct {
 // standby, so are those that have changed already, as they must be sent again in any case.
 //
 // Expected errors: ErrOrder; those of w and ctx.
-func (p *Pod) SendPages(ctx context.Context, w io.Writer, want bulk.Want) error {
+func (p *Pod) SendPages(ctx context.Context, w io.Writer, want anonmem.Want) error {
 	p.mu.Lock()
 	last := p.outlined
 	p.mu.Unlock()
@@ -49,17 +49,17 @@ func (p *Pod) SendPages(ctx context.Context, w io.Writer, want bulk.Want) error 
 			pagemaps[pid] = f
 		}
 	}
-	return bulk.Send(ctx, w, want.Pages, func(pid int, local [][]byte, remote []kernel.Range) error {
+	return anonmem.Send(ctx, w, want.Pages, func(pid int, local [][]byte, remote []kernel.Range) error {
 		pm := pagemaps[pid]
 		if want.Warm && pm != nil && last.bulk[pid].Rewritten(sys, pm, remote) {
-			return bulk.ErrPassed
+			return anonmem.ErrPassed
 		}
 		err := last.bulk[pid].Read(sys, pm, func(local [][]byte, remote []kernel.Range) error {
 			return last.procs[pid].read(sys, files[pid], local, remote)
 		}, local, remote)
 		if last.still == nil {
 			if err != nil {
-				return bulk.ErrPassed
+				return anonmem.ErrPassed
 			}
 			return nil
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/state/bulk"
+	"github.com/lampause/lampause/process/anonmem"
 )
 
 // TestRoundLeavesOutRewrittenPages: a warm standby gets only pages that are still as surveyed, and a cold one
@@ -16,7 +16,7 @@ func TestRoundLeavesOutRewrittenPages(t *testing.T) {
 	}
 	ctx, p := testCtx(t), start(t, build(t, "passes"), "32", "16")
 	pod, _ := newPod(t, nil, p)
-	survey := func(base bulk.Version) *bulk.Outline {
+	survey := func(base anonmem.Version) *anonmem.Outline {
 		o, err := pod.Survey(ctx, base)
 		if err != nil {
 			t.Fatal(err)
@@ -28,9 +28,9 @@ func TestRoundLeavesOutRewrittenPages(t *testing.T) {
 	leftOut := func(warm bool) []kernel.Range {
 		var wire bytes.Buffer
 		left := first.Present[pid]
-		err := pod.SendPages(ctx, &wire, bulk.Want{Version: first.Version, Pages: first.Present, Warm: warm})
+		err := pod.SendPages(ctx, &wire, anonmem.Want{Version: first.Version, Pages: first.Present, Warm: warm})
 		if err == nil {
-			err = bulk.Receive(ctx, &wire, func(_ int, _ [][]byte, remote []kernel.Range) error {
+			err = anonmem.Receive(ctx, &wire, func(_ int, _ [][]byte, remote []kernel.Range) error {
 				left = kernel.Subtract(left, remote)
 				return nil
 			})

@@ -17,12 +17,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/socket"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // socketOps are the kernel calls that only sockets need.
@@ -136,7 +136,7 @@ func socketPod(t *testing.T, f *opFault, p *program) (*Pod, *image.JobDir) {
 	t.Helper()
 	sys := kernel.New(f.hook)
 	log := zerolog.New(zerolog.NewTestWriter(t)).Level(zerolog.InfoLevel)
-	pod := New(Config{Job: 1, Node: "n1", Incarnation: 1, Sys: sys, Streams: stream.NewTree(sys, log), Backing: BackingCopy, Log: log})
+	pod := New(Config{Job: 1, Node: "n1", Incarnation: 1, Sys: sys, Streams: socket.NewTree(sys, log), Backing: BackingCopy, Log: log})
 	pod.SetRanks([]Rank{{PID: p.pid()}}, nil)
 	dir, err := image.OpenJob(t.TempDir(), 1)
 	if err != nil {

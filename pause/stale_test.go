@@ -6,10 +6,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/socket"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // TestForgottenProcess: a process that could not be frozen once (a debugger had
@@ -65,7 +65,7 @@ func checkpointCompared(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch, 
 		}
 	}
 	compareCopy(t, pod)
-	if _, err := pod.Resume(ctx, e, []stream.Mark{}); err != nil {
+	if _, err := pod.Resume(ctx, e, []socket.Mark{}); err != nil {
 		t.Fatal(err)
 	}
 	if !commit {

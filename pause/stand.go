@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/pause/internal/timing"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // The ranks of a job linger when they are frozen although the pod was resumed: the image of a job needs
@@ -92,7 +92,7 @@ func (p *Pod) lingered() {
 }
 
 // BetweenSteps calls do while no step of p is under way. do may freeze processes that p does not hold, and thaws them.
-func (p *Pod) BetweenSteps(do func(freeze func(ctx context.Context, pids []int) (frozen []*proc.Frozen, hung []int)) error) error {
+func (p *Pod) BetweenSteps(do func(freeze func(ctx context.Context, pids []int) (frozen []*ptrace.Frozen, hung []int)) error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return do(p.tree.FreezeEach)

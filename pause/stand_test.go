@@ -15,8 +15,8 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // withoutRoom returns the pod of a job that has no room for copies.
@@ -44,7 +44,7 @@ func kill(t *testing.T, p *program) {
 	if err := unix.Kill(p.pid(), unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	await(t, "the program ends", func() bool { return proc.Ended(p.pid()) })
+	await(t, "the program ends", func() bool { return ptrace.Ended(p.pid()) })
 }
 
 // sharing returns the arguments with which script has 4 MB of shared memory.

@@ -12,7 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 )
 

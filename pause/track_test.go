@@ -12,13 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/snapshot"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/process/socket"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestTrackedCopies compares every copy byte for byte with the memory of the
@@ -65,7 +65,7 @@ func TestTrackedCopies(t *testing.T) {
 				if e > 1 && r.Copied > r.Bytes/c.part {
 					t.Errorf("epoch %d: copied %d of %d bytes", e, r.Copied, r.Bytes)
 				}
-				if _, err := pod.Resume(ctx, e, []stream.Mark{}); err != nil {
+				if _, err := pod.Resume(ctx, e, []socket.Mark{}); err != nil {
 					t.Fatal(err)
 				}
 				if rnd.IntN(3) == 0 {
@@ -139,7 +139,7 @@ func compareMemory(t *testing.T, pod *Pod, snap *keptEpoch) {
 
 // expectNewIDs updates want, the checkpoint's copy of range r, for threads that a rollback has created
 // with another id, as it must without privilege: the C library's copy of the id has to be the new one.
-func expectNewIDs(c *snapshot.Process, f *proc.Frozen, r kernel.Range, want []byte) {
+func expectNewIDs(c *snapshot.Process, f *ptrace.Frozen, r kernel.Range, want []byte) {
 	for _, was := range c.Image.Threads {
 		if !r.Contains(was.ClearTID) || f.Thread(was.TID) != nil {
 			continue

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -13,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // TestWaitsAfterRollback takes a program back to a moment at which its calls
@@ -23,7 +22,7 @@ import (
 // looks that none ends too early.
 func TestWaitsAfterRollback(t *testing.T) {
 	const wait = 1500 * time.Millisecond
-	p := start(t, progtest.Build(t, filepath.Join("..", "internal", "proc", "testdata", "waits.c")), "1500", "1")
+	p := start(t, progtest.Build(t, "../process/ptrace/testdata/waits.c"), "1500", "1")
 	pod, dir := newPod(t, nil, p)
 	time.Sleep(wait / 3)
 	checkpoint(t, pod, dir, 1)
@@ -50,7 +49,7 @@ func TestWaitsAfterRollback(t *testing.T) {
 // time that is left, as if there had been none.
 func TestWaitsAfterRefusal(t *testing.T) {
 	const wait = 1200 * time.Millisecond
-	p := start(t, progtest.Build(t, filepath.Join("..", "internal", "proc", "testdata", "waits.c")), "1200", "1")
+	p := start(t, progtest.Build(t, "../process/ptrace/testdata/waits.c"), "1200", "1")
 	errlog := p.cmd.Stderr.(*os.File)
 	p.ext = p.ext[:1] // stderr is a file of its own
 	if _, err := errlog.WriteString("x"); err != nil {
@@ -84,7 +83,7 @@ func TestWaitsAfterRefusal(t *testing.T) {
 // TestSignalOfAnEpoch: a signal that was pending at a checkpoint interrupts the
 // call that the program was in, also after a rollback.
 func TestSignalOfAnEpoch(t *testing.T) {
-	exe := progtest.Build(t, filepath.Join("..", "internal", "proc", "testdata", "woken.c"))
+	exe := progtest.Build(t, "../process/ptrace/testdata/woken.c")
 	for _, ms := range []string{"-1", "60000"} {
 		p := start(t, exe, "epoll", ms, "stay")
 		await(t, "the program waits", func() bool {

@@ -9,11 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/state/scratch"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/inputs"
 	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/process/scratch"
 )
 
 // write stores the tentative epoch while the ranks run. The mutex is not held meanwhile: a reference

@@ -13,10 +13,10 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Writer is a regular file that the ranks have open for writing.
@@ -113,7 +113,7 @@ func numbers(d *fdkind.Description) (lowest, highest int) {
 }
 
 // Frozen returns the processes of p that are frozen, for lampause's own injections between two steps.
-func Frozen(p *Pod) (all []*proc.Frozen) {
+func Frozen(p *Pod) (all []*ptrace.Frozen) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, q := range p.tree.List() {

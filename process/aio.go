@@ -11,14 +11,14 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // aioWait is how long requests in flight may take to complete while their process is frozen.
 const aioWait = time.Second
 
 // aioRings returns the rings of io_setup(2) that f has mapped.
-func aioRings(f *proc.Frozen) (rings []*aioRing, err error) {
+func aioRings(f *ptrace.Frozen) (rings []*aioRing, err error) {
 	maps, err := f.Maps()
 	for _, m := range maps {
 		if m.Path == procfs.AIOPath {
@@ -31,9 +31,9 @@ func aioRings(f *proc.Frozen) (rings []*aioRing, err error) {
 // AwaitAIO waits until a frozen process has no request of io_submit(2) in flight. Until then the
 // kernel may change its memory, its files and its eventfds.
 //
-// Expected errors: proc.ErrUnsupported when requests stay in flight, or a ring is not the process'
-// own; those of proc.Batch.Run.
-func AwaitAIO(ctx context.Context, f *proc.Frozen) error {
+// Expected errors: ptrace.ErrUnsupported when requests stay in flight, or a ring is not the process'
+// own; those of ptrace.Batch.Run.
+func AwaitAIO(ctx context.Context, f *ptrace.Frozen) error {
 	rings, err := aioRings(f)
 	if err != nil {
 		return err
@@ -50,8 +50,8 @@ func AwaitAIO(ctx context.Context, f *proc.Frozen) error {
 func (r *aioRing) await(ctx context.Context, end time.Time) error {
 	b := r.f.Batch(r.f.Leader())
 	known := b.Call(unix.SYS_IO_SUBMIT, r.Start, 0, 0)
-	if err := b.Run(ctx); proc.Errno(known.Ret) == unix.EINVAL {
-		return proc.Unsupported(fmt.Sprintf("it has inherited the ring of io_setup at %x, without its context", r.Start))
+	if err := b.Run(ctx); ptrace.Errno(known.Ret) == unix.EINVAL {
+		return ptrace.Unsupported(fmt.Sprintf("it has inherited the ring of io_setup at %x, without its context", r.Start))
 	} else if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (r *aioRing) await(ctx context.Context, end time.Time) error {
 			return err
 		}
 		if last {
-			return proc.Unsupported(fmt.Sprintf("requests of io_submit stay in flight in context %x, or were made on a processor that it may no longer use", r.Start))
+			return ptrace.Unsupported(fmt.Sprintf("requests of io_submit stay in flight in context %x, or were made on a processor that it may no longer use", r.Start))
 		}
 		select {
 		case <-ctx.Done():
@@ -73,8 +73,8 @@ func (r *aioRing) await(ctx context.Context, end time.Time) error {
 
 // LookAIO reads the rings among maps, after AwaitAIO.
 //
-// Expected errors: proc.ErrUnsupported for a ring that the program has changed.
-func LookAIO(f *proc.Frozen, maps []image.Mapping) (err error) {
+// Expected errors: ptrace.ErrUnsupported for a ring that the program has changed.
+func LookAIO(f *ptrace.Frozen, maps []image.Mapping) (err error) {
 	for i := 0; i < len(maps) && err == nil; i++ {
 		if v := &maps[i]; v.Kind == image.MapAIO {
 			v.AIO, err = (&aioRing{f: f, Range: kernel.Range{Start: v.Start, End: v.End}}).read()
@@ -86,8 +86,8 @@ func LookAIO(f *proc.Frozen, maps []image.Mapping) (err error) {
 // EndAIO destroys all contexts of f. That cancels their requests or waits for them, so that none
 // writes to memory or a file that is restored. Source: io_destroy(2).
 //
-// Expected errors: those of reading /proc, and of proc.Batch.Run.
-func EndAIO(ctx context.Context, f *proc.Frozen) error {
+// Expected errors: those of reading /proc, and of ptrace.Batch.Run.
+func EndAIO(ctx context.Context, f *ptrace.Frozen) error {
 	if !kernel.AIOInUse() {
 		return nil
 	}
@@ -104,7 +104,7 @@ func EndAIO(ctx context.Context, f *proc.Frozen) error {
 		return err
 	}
 	for _, c := range calls {
-		if proc.Errno(c.Ret) != unix.EINVAL { // an inherited ring has no context
+		if ptrace.Errno(c.Ret) != unix.EINVAL { // an inherited ring has no context
 			err = errors.Join(err, c.Err())
 		}
 	}
@@ -112,7 +112,7 @@ func EndAIO(ctx context.Context, f *proc.Frozen) error {
 }
 
 // makeAIO makes the contexts of want. Until now anonymous memory has kept the places of their rings.
-func makeAIO(ctx context.Context, f *proc.Frozen, want *image.Process) error {
+func makeAIO(ctx context.Context, f *ptrace.Frozen, want *image.Process) error {
 	for i := range want.Maps {
 		if v := &want.Maps[i]; v.Kind == image.MapAIO {
 			r := &aioRing{f: f, Range: kernel.Range{Start: v.Start, End: v.End}}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // The ring of a context begins with a header that is as long as an event. Source: fs/aio.c, struct
@@ -26,7 +26,7 @@ const (
 // kernel keeps its own copy of the tail, so only completions can move it. We cause them with
 // probes: requests that complete at once and do nothing.
 type aioRing struct {
-	f *proc.Frozen
+	f *ptrace.Frozen
 	kernel.Range
 
 	cpus  int    // how many the kernel provides for
@@ -39,7 +39,7 @@ func (r *aioRing) slots() int { return int(r.Len()/aioEventSize) - 1 }
 
 // read returns the head and the events that were not fetched yet.
 //
-// Expected errors: proc.ErrUnsupported for a ring that is not as the kernel made it.
+// Expected errors: ptrace.ErrUnsupported for a ring that is not as the kernel made it.
 func (r *aioRing) read() (*image.AIORing, error) {
 	header, le := make([]byte, aioEventSize), binary.LittleEndian
 	if err := r.f.ReadMem(r.Start, header); err != nil {
@@ -47,7 +47,7 @@ func (r *aioRing) read() (*image.AIORing, error) {
 	}
 	slots, head, tail := le.Uint32(header[4:]), le.Uint32(header[aioHeadAt:]), le.Uint32(header[12:])
 	if le.Uint32(header[16:]) != aioMagic || int(slots) != r.slots() || tail >= slots {
-		return nil, proc.Unsupported(fmt.Sprintf("the ring of io_setup at %x was changed or partly unmapped", r.Start))
+		return nil, ptrace.Unsupported(fmt.Sprintf("the ring of io_setup at %x was changed or partly unmapped", r.Start))
 	}
 	now := &image.AIORing{Head: head % slots}
 	now.Events = make([]byte, (tail+slots-now.Head)%slots*aioEventSize)
@@ -131,13 +131,13 @@ func (r *aioRing) submitOn(ctx context.Context, cpu, n int) (done int, err error
 	b := r.f.Batch(r.f.Leader())
 	r.probe = b.Words(0, 0, pread|r.file<<32, 0, 0, 0, 0, 0) // struct iocb
 	list := b.Words(slices.Repeat([]uint64{r.probe}, min(n, perCall))...)
-	pin := &proc.Call{}
+	pin := &ptrace.Call{}
 	if cpu >= 0 {
 		mask := make([]uint64, cpu/64+1)
 		mask[cpu/64] = 1 << (cpu % 64)
 		pin = b.Call(unix.SYS_SCHED_SETAFFINITY, 0, uint64(8*len(mask)), b.Words(mask...))
 	}
-	var calls []*proc.Call
+	var calls []*ptrace.Call
 	for ; n > 0; n -= perCall {
 		calls = append(calls, b.Call(unix.SYS_IO_SUBMIT, r.Start, uint64(min(n, perCall)), list))
 	}
@@ -146,7 +146,7 @@ func (r *aioRing) submitOn(ctx context.Context, cpu, n int) (done int, err error
 		return 0, nil
 	}
 	for _, c := range calls {
-		if done += int(max(c.Ret, 0)); proc.Errno(c.Ret) == unix.EAGAIN {
+		if done += int(max(c.Ret, 0)); ptrace.Errno(c.Ret) == unix.EAGAIN {
 			return done, nil
 		}
 	}

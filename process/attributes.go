@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/host/limits"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/limits"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // attribute is a small number that the kernel keeps per thread or per process, with the calls by
@@ -131,7 +131,7 @@ func lockFuture(have, want *image.Process) []change {
 		c.calls = []call{{unix.SYS_MLOCKALL, []arg{num(v)}}}
 		return []change{c}
 	}
-	c.do = func(ctx context.Context, f *proc.Frozen, th *proc.Thread) error {
+	c.do = func(ctx context.Context, f *ptrace.Frozen, th *ptrace.Thread) error {
 		b := f.Batch(th)
 		b.Call(unix.SYS_MUNLOCKALL)
 		if err := b.Run(ctx); err != nil {
@@ -149,13 +149,13 @@ func lockFuture(have, want *image.Process) []change {
 // asked holds the attribute queries of a batch.
 type asked struct {
 	list  []attribute
-	calls []*proc.Call
-	bits  []map[int64]*proc.Call
+	calls []*ptrace.Call
+	bits  []map[int64]*ptrace.Call
 	at    uint64
-	lock  *proc.LockAsk // of the whole process
+	lock  *ptrace.LockAsk // of the whole process
 }
 
-func askAttributes(b *proc.Batch, list []attribute) *asked {
+func askAttributes(b *ptrace.Batch, list []attribute) *asked {
 	q := &asked{list: list, at: b.Alloc(8 * len(list))}
 	for i := range list {
 		get := list[i].get
@@ -163,7 +163,7 @@ func askAttributes(b *proc.Batch, list []attribute) *asked {
 			get.args = append(get.args[:len(get.args):len(get.args)], num(q.at+8*uint64(i)))
 		}
 		q.calls = append(q.calls, get.add(b))
-		q.bits = append(q.bits, map[int64]*proc.Call{})
+		q.bits = append(q.bits, map[int64]*ptrace.Call{})
 		for bit, trial := range list[i].bits {
 			q.bits[i][bit] = trial.add(b)
 		}
@@ -172,7 +172,7 @@ func askAttributes(b *proc.Batch, list []attribute) *asked {
 }
 
 // answer returns the values that the kernel knows.
-func (q *asked) answer(b *proc.Batch) (map[string]int64, error) {
+func (q *asked) answer(b *ptrace.Batch) (map[string]int64, error) {
 	raw, err := b.Read(q.at, 8*len(q.list))
 	if err != nil {
 		return nil, err
@@ -193,7 +193,7 @@ func (q *asked) answer(b *proc.Batch) (map[string]int64, error) {
 }
 
 // succeeded returns the bits whose calls have succeeded.
-func succeeded(trials map[int64]*proc.Call) (value int64) {
+func succeeded(trials map[int64]*ptrace.Call) (value int64) {
 	for bit, c := range trials {
 		if c.Err() == nil {
 			value |= bit
@@ -248,7 +248,7 @@ func attributes(have, want *image.Process) []change {
 		if now, known := have.Attributes[name]; !ok || known && now == v {
 			continue
 		}
-		list = append(list, change{what: name, optional: true, do: func(_ context.Context, f *proc.Frozen, _ *proc.Thread) error {
+		list = append(list, change{what: name, optional: true, do: func(_ context.Context, f *ptrace.Frozen, _ *ptrace.Thread) error {
 			return f.WriteAttribute(name, v)
 		}})
 	}
@@ -264,7 +264,7 @@ func resourceLimits(have, want *image.Process) []change {
 		}
 		list = append(list, change{
 			what: "limit " + limits.Name(l.Resource), optional: true,
-			do: func(ctx context.Context, f *proc.Frozen, th *proc.Thread) error {
+			do: func(ctx context.Context, f *ptrace.Frozen, th *ptrace.Thread) error {
 				return setLimit(ctx, f, th, l)
 			},
 		})
@@ -274,7 +274,7 @@ func resourceLimits(have, want *image.Process) []change {
 
 // setLimit sets a limit from outside if we may raise it, and otherwise through the process itself.
 // A limit that may not be raised is set as high as possible, and reported.
-func setLimit(ctx context.Context, f *proc.Frozen, th *proc.Thread, l image.Rlimit) error {
+func setLimit(ctx context.Context, f *ptrace.Frozen, th *ptrace.Thread, l image.Rlimit) error {
 	if err := f.Tracer().Sys().Check("prlimit", f.PID); err != nil {
 		return err
 	}
@@ -298,9 +298,9 @@ func setLimit(ctx context.Context, f *proc.Frozen, th *proc.Thread, l image.Rlim
 // LiftLimits raises the soft limits of a seed that bound what its clones can be given: the program may have raised
 // its own. Restore sets the limits of the image when everything is in place.
 //
-// Expected errors: those of proc.Batch.Run.
-func LiftLimits(ctx context.Context, seed *proc.Frozen) error {
-	limits, err := proc.ReadLimits(seed.PID)
+// Expected errors: those of ptrace.Batch.Run.
+func LiftLimits(ctx context.Context, seed *ptrace.Frozen) error {
+	limits, err := ptrace.ReadLimits(seed.PID)
 	if err != nil {
 		return err
 	}

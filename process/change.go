@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // change is one difference between a process and its target state, and how to remove it: by system
@@ -16,7 +16,7 @@ type change struct {
 	tid   int    // the thread that makes the calls; 0: the first
 	what  string // "timer 3": names it in errors
 	calls []call
-	do    func(ctx context.Context, f *proc.Frozen, th *proc.Thread) error
+	do    func(ctx context.Context, f *ptrace.Frozen, th *ptrace.Thread) error
 
 	// A program can go on without an optional change; the failure is noted.
 	optional bool
@@ -34,15 +34,15 @@ type call struct {
 }
 
 // arg is an argument of a call: a number, or bytes that are passed by address.
-type arg interface{ in(b *proc.Batch) uint64 }
+type arg interface{ in(b *ptrace.Batch) uint64 }
 
 type (
 	num  uint64
 	data []byte
 )
 
-func (n num) in(*proc.Batch) uint64    { return uint64(n) }
-func (d data) in(b *proc.Batch) uint64 { return b.Bytes(d) }
+func (n num) in(*ptrace.Batch) uint64    { return uint64(n) }
+func (d data) in(b *ptrace.Batch) uint64 { return b.Bytes(d) }
 
 // text is a string as system calls take it.
 func text(s string) data { return append(data(s), 0) }
@@ -61,7 +61,7 @@ func ask(tid int, what string, nr uint64, args ...arg) change {
 	return change{tid: tid, what: what, calls: []call{{nr, args}}}
 }
 
-func (c *call) add(b *proc.Batch) *proc.Call {
+func (c *call) add(b *ptrace.Batch) *ptrace.Call {
 	args := make([]uint64, len(c.args))
 	for i, a := range c.args {
 		args[i] = a.in(b)
@@ -71,7 +71,7 @@ func (c *call) add(b *proc.Batch) *proc.Call {
 
 // apply makes the changes in order. Calls of the same thread that follow one
 // another cost one stop. failed has the errors of optional changes.
-func apply(ctx context.Context, f *proc.Frozen, threads map[int]*proc.Thread, list []change) (failed map[string]error, err error) {
+func apply(ctx context.Context, f *ptrace.Frozen, threads map[int]*ptrace.Thread, list []change) (failed map[string]error, err error) {
 	failed = map[string]error{}
 	for len(list) > 0 {
 		th := threads[list[0].tid]
@@ -104,12 +104,12 @@ func apply(ctx context.Context, f *proc.Frozen, threads map[int]*proc.Thread, li
 
 // applySome applies one change through its do, or several through calls in thread th. errs has the
 // error of each change.
-func applySome(ctx context.Context, f *proc.Frozen, th *proc.Thread, list []change) (errs []error, err error) {
+func applySome(ctx context.Context, f *ptrace.Frozen, th *ptrace.Thread, list []change) (errs []error, err error) {
 	if list[0].do != nil {
 		return []error{list[0].do(ctx, f, th)}, nil
 	}
 	b := f.Batch(th)
-	made := make([][]*proc.Call, len(list))
+	made := make([][]*ptrace.Call, len(list))
 	for i := range list {
 		for k := range list[i].calls {
 			made[i] = append(made[i], list[i].calls[k].add(b))

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/xsave"
+	"github.com/lampause/lampause/internal/kernel/xsave"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // permittedRegisters names the attribute with the XSAVE components that a process may use. It has to
@@ -27,13 +27,13 @@ func cpuAttributes() []attribute {
 }
 
 // askSegments adds a query for the size of the local descriptor table: 0 if the process never had one.
-func askSegments(b *proc.Batch) *proc.Call {
+func askSegments(b *ptrace.Batch) *ptrace.Call {
 	const read = 0
 	return b.Call(unix.SYS_MODIFY_LDT, read, b.Alloc(8), 8)
 }
 
 // permitRegisters asks for AMX if the program had done so. Older images show that only by tiles in use.
-func permitRegisters(ctx context.Context, f *proc.Frozen, want *image.Process) error {
+func permitRegisters(ctx context.Context, f *ptrace.Frozen, want *image.Process) error {
 	needed := want.Attributes[permittedRegisters]>>xsave.TileData&1 != 0
 	for i := range want.Threads {
 		needed = needed || xsave.InUse(want.Threads[i].XState, xsave.TileData)
@@ -53,7 +53,7 @@ func permitRegisters(ctx context.Context, f *proc.Frozen, want *image.Process) e
 }
 
 // setXState gives th the extended registers that were saved, perhaps on another kind of processor.
-func setXState(ctx context.Context, f *proc.Frozen, th *proc.Thread, saved []byte) error {
+func setXState(ctx context.Context, f *ptrace.Frozen, th *ptrace.Thread, saved []byte) error {
 	here, err := f.XState(th)
 	if err != nil {
 		return err

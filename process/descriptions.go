@@ -10,14 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
-	"github.com/lampause/lampause/internal/netnames"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/stream/datagram"
-	"github.com/lampause/lampause/internal/stream/message"
+	"github.com/lampause/lampause/internal/kernel/netnames"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/socket/datagram"
+	"github.com/lampause/lampause/process/socket/message"
 )
 
 // Descriptions are the open file descriptions of an image while they are being restored, and the

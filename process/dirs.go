@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/finddir"
+	"github.com/lampause/lampause/internal/files/finddir"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 )

@@ -28,9 +28,9 @@
 //
 // Processes share open file descriptions, so [Descriptions] restores them for all processes at
 // once. The caller hands over the descriptions that survive or come from outside (Keep, Lend); a
-// restarted pod has no surviving ones. The order of the steps that follow is in internal/state/restore.
+// restarted pod has no surviving ones. The order of the steps that follow is in process/restore.
 //
-// Each step runs the table of package internal/state/fdkind, which has one file for each kind.
+// Each step runs the table of package process/fdkind, which has one file for each kind.
 //
 // # What it does not do
 //

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/host/limits"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/limits"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // CheckBack refuses a frozen process that has done something irreversible since it was in state
@@ -20,7 +20,7 @@ import (
 // If lampause may have set no_new_privs meanwhile, it sets that in want, too.
 //
 // Expected errors: one that names what the process has done; those of CheckFree.
-func CheckBack(ctx context.Context, f *proc.Frozen, want *image.Process) error {
+func CheckBack(ctx context.Context, f *ptrace.Frozen, want *image.Process) error {
 	return f.Tracer().Do(func() error {
 		have := &image.Process{}
 		if err := readProcess(f, have); err != nil {
@@ -35,7 +35,7 @@ func CheckBack(ctx context.Context, f *proc.Frozen, want *image.Process) error {
 		if err := checkFilters(f, want); err != nil {
 			return err
 		}
-		if proc.Refiltered(f) {
+		if ptrace.Refiltered(f) {
 			for _, t := range want.Threads {
 				if t.Rights != nil {
 					t.Rights.NoNewPrivs = true
@@ -65,7 +65,7 @@ func sameBirth(have, want *image.Process) error {
 
 // checkRights refuses threads that cannot regain the rights in want. A thread that has ended is
 // recreated with the rights of the first thread.
-func checkRights(ctx context.Context, f *proc.Frozen, want *image.Process) error {
+func checkRights(ctx context.Context, f *ptrace.Frozen, want *image.Process) error {
 	live, err := byInnerID(f)
 	if err != nil {
 		return err
@@ -79,8 +79,8 @@ func checkRights(ctx context.Context, f *proc.Frozen, want *image.Process) error
 		if err != nil {
 			return err
 		}
-		if !proc.RightsReach(have, t.Rights) {
-			return fmt.Errorf("thread %d has given up rights since the checkpoint, and cannot get them back (%s)", t.TID, proc.RightsDiffer(have, t.Rights))
+		if !ptrace.RightsReach(have, t.Rights) {
+			return fmt.Errorf("thread %d has given up rights since the checkpoint, and cannot get them back (%s)", t.TID, ptrace.RightsDiffer(have, t.Rights))
 		}
 	}
 	return nil
@@ -89,7 +89,7 @@ func checkRights(ctx context.Context, f *proc.Frozen, want *image.Process) error
 // checkLimits refuses hard limits that were lowered and may not be raised. Raising needs
 // CAP_SYS_RESOURCE in the initial user namespace, and a process cannot see whether it has that. So
 // checkLimits tries to raise the limit, and then reverts it.
-func checkLimits(ctx context.Context, f *proc.Frozen, have, want []image.Rlimit) error {
+func checkLimits(ctx context.Context, f *ptrace.Frozen, have, want []image.Rlimit) error {
 	for _, now := range have {
 		k := slices.IndexFunc(want, func(l image.Rlimit) bool { return l.Resource == now.Resource })
 		if k < 0 || want[k].Max <= now.Max {

@@ -13,7 +13,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // moveKernels unmaps everything of the executed program and moves the kernel's
@@ -21,7 +21,7 @@ import (
 // before and after, since old and new places may overlap. finish unmaps those that the program had
 // unmapped: injection needs the vdso until the program's code is there.
 // Source: vdso(7); arch/x86/entry/vdso/vma.c, vdso_mremap.
-func moveKernels(ctx context.Context, f *proc.Frozen, maps []procfs.Map, want *image.Process) (finish func() error, err error) {
+func moveKernels(ctx context.Context, f *ptrace.Frozen, maps []procfs.Map, want *image.Process) (finish func() error, err error) {
 	now, then := specials(maps), wantedSpecials(want)
 	park, err := parking(maps, want.Maps, now)
 	if err != nil {
@@ -54,7 +54,7 @@ func moveKernels(ctx context.Context, f *proc.Frozen, maps []procfs.Map, want *i
 	return func() error { return unmapKernels(ctx, f, unwanted) }, f.VDSOMoved()
 }
 
-func unmapKernels(ctx context.Context, f *proc.Frozen, parts []kernel.Range) error {
+func unmapKernels(ctx context.Context, f *ptrace.Frozen, parts []kernel.Range) error {
 	if len(parts) == 0 {
 		return nil
 	}

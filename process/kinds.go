@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // The names in this file are the public face of package fdkind, which has the details.
@@ -24,7 +24,7 @@ func OpenSame(root string, f *image.FileState, flags int) (int, error) {
 }
 
 // RestoreQueues changes the POSIX message queues of f's IPC namespace to those of want, before Make.
-func (x *Descriptions) RestoreQueues(ctx context.Context, f *proc.Frozen, want []image.Queue) error {
+func (x *Descriptions) RestoreQueues(ctx context.Context, f *ptrace.Frozen, want []image.Queue) error {
 	return x.restorer().RestoreQueues(ctx, f, want)
 }
 
@@ -35,6 +35,6 @@ func (x *Descriptions) RestoreDeleted(root string, want []image.DeletedEntry, li
 }
 
 // EnterDeleted restores the working directory of process p if that directory is deleted.
-func (x *Descriptions) EnterDeleted(ctx context.Context, f *proc.Frozen, p *image.Process) error {
+func (x *Descriptions) EnterDeleted(ctx context.Context, f *ptrace.Frozen, p *image.Process) error {
 	return x.restorer().EnterDeleted(ctx, f, p)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Backing gives access to the files and objects behind mappings.
@@ -43,8 +43,8 @@ func (b *Backing) borrow(ids []int, use func() error) error {
 // Layout changes the mappings of a frozen process to those of want. It writes no memory: new
 // mappings are empty, or show the contents of their file.
 //
-// Expected errors: those of proc.Batch.Run and of Backing, with the mapping.
-func Layout(ctx context.Context, f *proc.Frozen, want *image.Process, from Backing) error {
+// Expected errors: those of ptrace.Batch.Run and of Backing, with the mapping.
+func Layout(ctx context.Context, f *ptrace.Frozen, want *image.Process, from Backing) error {
 	return f.Tracer().Do(func() error {
 		if err := f.Avoid(ctx, ranges(want)); err != nil {
 			return err
@@ -90,7 +90,7 @@ func Layout(ctx context.Context, f *proc.Frozen, want *image.Process, from Backi
 
 // changeMaps carries out steps in a live process whose mappings were before. Then it replaces the mappings that are
 // still in pieces, unless they were sealed since or their source is out of reach.
-func changeMaps(ctx context.Context, f *proc.Frozen, want *image.Process, steps []mapStep, before []procfs.Map, from Backing) error {
+func changeMaps(ctx context.Context, f *ptrace.Frozen, want *image.Process, steps []mapStep, before []procfs.Map, from Backing) error {
 	var sealed []kernel.Range
 	for i := range before {
 		if before[i].HasFlag("sl") {
@@ -179,7 +179,7 @@ func checkKept(want *image.Process, live []procfs.Map, from Backing) error {
 //
 // Expected errors: as for Layout; image.ErrMismatch when the kernel's pages are not
 // of the same kind.
-func LayoutAnew(ctx context.Context, f *proc.Frozen, want *image.Process, from Backing) error {
+func LayoutAnew(ctx context.Context, f *ptrace.Frozen, want *image.Process, from Backing) error {
 	return f.Tracer().Do(func() error {
 		if err := f.Avoid(ctx, ranges(want)); err != nil {
 			return err
@@ -215,7 +215,7 @@ func mapAll(want *image.Process, made func(*image.Mapping) bool) (steps []mapSte
 }
 
 // finishLayout tells the kernel what the new mappings of a process are for, and checks them.
-func finishLayout(ctx context.Context, f *proc.Frozen, want *image.Process) error {
+func finishLayout(ctx context.Context, f *ptrace.Frozen, want *image.Process) error {
 	if err := makeAIO(ctx, f, want); err != nil {
 		return err
 	}
@@ -234,7 +234,7 @@ func finishLayout(ctx context.Context, f *proc.Frozen, want *image.Process) erro
 }
 
 // setMM tells the kernel where heap, stack and arguments are. Source: PR_SET_MM_MAP(2const).
-func setMM(ctx context.Context, f *proc.Frozen, mm image.MM) error {
+func setMM(ctx context.Context, f *ptrace.Frozen, mm image.MM) error {
 	b := f.Batch(f.Leader())
 	b.Call(unix.SYS_PRCTL, unix.PR_SET_MM, unix.PR_SET_MM_MAP, b.Words(
 		mm.StartCode, mm.EndCode, mm.StartData, mm.EndData, mm.StartBrk, mm.Brk, mm.StartStack,

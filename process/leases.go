@@ -14,8 +14,8 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // takeLeases makes process p retake the leases that it has lost. A lease signals every change
@@ -24,8 +24,8 @@ import (
 // A restart fails while somebody has the file open, and can be tried again. A rollback has overwritten
 // the process by now, so it goes on without the lease: see TellBroken.
 //
-// Expected errors: EAGAIN (somebody has the file open); those of proc.Batch.Run.
-func (x *Descriptions) takeLeases(ctx context.Context, f *proc.Frozen, p *image.Process) error {
+// Expected errors: EAGAIN (somebody has the file open); those of ptrace.Batch.Run.
+func (x *Descriptions) takeLeases(ctx context.Context, f *ptrace.Frozen, p *image.Process) error {
 	for _, l := range p.Leases {
 		err := takeLease(ctx, f, &l)
 		var now os.FileInfo
@@ -44,7 +44,7 @@ func (x *Descriptions) takeLeases(ctx context.Context, f *proc.Frozen, p *image.
 
 // takeLease takes one lease. One that was being broken is broken again, without a signal, as the
 // program has had that; its time to yield begins anew, because the kernel does not tell how much was left.
-func takeLease(ctx context.Context, f *proc.Frozen, l *image.Lease) error {
+func takeLease(ctx context.Context, f *ptrace.Frozen, l *image.Lease) error {
 	fd, kind := uint64(l.FD), int64(unix.F_RDLCK) //nolint:gosec // a descriptor
 	if l.Write {
 		kind = unix.F_WRLCK
@@ -80,7 +80,7 @@ func takeLease(ctx context.Context, f *proc.Frozen, l *image.Lease) error {
 // rollback. The program then sees what it would after standing still for lease-break-time. Call it after
 // Restore, which removes all signals that the epoch did not have.
 //
-// Expected errors: those of proc.Batch.Run.
+// Expected errors: those of ptrace.Batch.Run.
 func (x *Descriptions) TellBroken(ctx context.Context) error {
 	for _, t := range x.tables {
 		for _, l := range t.want.Leases {
@@ -117,7 +117,7 @@ func (x *Descriptions) tellBroken(ctx context.Context, t *table, l *image.Lease)
 		return err
 	}
 	queue := queuePending(&image.Process{}, &image.Process{PID: t.want.PID, Pending: [][]byte{info}})
-	_, err = apply(ctx, t.f, map[int]*proc.Thread{0: t.f.Leader()}, queue)
+	_, err = apply(ctx, t.f, map[int]*ptrace.Thread{0: t.f.Leader()}, queue)
 	return err
 }
 
@@ -141,8 +141,8 @@ func breakSignal(o image.FileOwner) []byte {
 
 // EndLeases makes a frozen process give up all its leases. Most have none, and make no call.
 //
-// Expected errors: those of reading /proc, and of proc.Batch.Run.
-func EndLeases(ctx context.Context, f *proc.Frozen) error {
+// Expected errors: those of reading /proc, and of ptrace.Batch.Run.
+func EndLeases(ctx context.Context, f *ptrace.Frozen) error {
 	fds, err := procfs.FDs(f.PID)
 	if err != nil {
 		return err

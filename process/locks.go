@@ -14,8 +14,8 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // gaps returns the parts of a file that no lock covers, as locks to be released.
@@ -181,9 +181,9 @@ func (x *Descriptions) lock(ctx context.Context) error {
 }
 
 // lockFiles does one pass for the POSIX locks of a process.
-func lockFiles(ctx context.Context, f *proc.Frozen, files []fileLocks, pass lockPass) error {
+func lockFiles(ctx context.Context, f *ptrace.Frozen, files []fileLocks, pass lockPass) error {
 	b := f.Batch(f.Leader())
-	var calls []*proc.Call
+	var calls []*ptrace.Call
 	for _, file := range files {
 		for num, l := range changes(file.want, pass) {
 			if pass == lockRelease {

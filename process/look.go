@@ -17,15 +17,15 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Look reads the state of a frozen process, without its mappings and descriptors. Ids are those
 // that the process itself sees. State that only a thread itself can read is queried in one batch
 // per thread.
 //
-// Expected errors: those of proc.Batch.Run; proc.ErrUnsupported.
-func Look(ctx context.Context, f *proc.Frozen) (*image.Process, error) {
+// Expected errors: those of ptrace.Batch.Run; ptrace.ErrUnsupported.
+func Look(ctx context.Context, f *ptrace.Frozen) (*image.Process, error) {
 	fds, err := procfs.FDs(f.PID)
 	if err != nil {
 		return nil, err
@@ -37,11 +37,11 @@ func Look(ctx context.Context, f *proc.Frozen) (*image.Process, error) {
 // an owner or a signal.
 //
 // Expected errors: as for Look.
-func LookToKeep(ctx context.Context, f *proc.Frozen, fds []int) (*image.Process, error) {
+func LookToKeep(ctx context.Context, f *ptrace.Frozen, fds []int) (*image.Process, error) {
 	return look(ctx, f, fds, true)
 }
 
-func look(ctx context.Context, f *proc.Frozen, fds []int, keep bool) (*image.Process, error) {
+func look(ctx context.Context, f *ptrace.Frozen, fds []int, keep bool) (*image.Process, error) {
 	im := &image.Process{}
 	if err := readProcess(f, im); err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func look(ctx context.Context, f *proc.Frozen, fds []int, keep bool) (*image.Pro
 		return nil, err
 	}
 	for i := range im.PTimers { // they have thread ids of our pid namespace
-		if k := slices.IndexFunc(f.Threads, func(th *proc.Thread) bool { return th.TID == im.PTimers[i].TID }); k >= 0 {
+		if k := slices.IndexFunc(f.Threads, func(th *ptrace.Thread) bool { return th.TID == im.PTimers[i].TID }); k >= 0 {
 			im.PTimers[i].TID = im.Threads[k].TID
 		}
 	}
@@ -77,7 +77,7 @@ func look(ctx context.Context, f *proc.Frozen, fds []int, keep bool) (*image.Pro
 }
 
 // readProcess reads the process-wide state from /proc.
-func readProcess(f *proc.Frozen, im *image.Process) error {
+func readProcess(f *ptrace.Frozen, im *image.Process) error {
 	st, err := procfs.ReadStatus(f.PID)
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func readProcess(f *proc.Frozen, im *image.Process) error {
 		StartBrk: stat.StartBrk, StartStack: stat.StartStack, ArgStart: stat.ArgStart, ArgEnd: stat.ArgEnd,
 		EnvStart: stat.EnvStart, EnvEnd: stat.EnvEnd, Auxv: auxv,
 	}
-	if im.Rlimits, err = proc.ReadLimits(f.PID); err != nil {
+	if im.Rlimits, err = ptrace.ReadLimits(f.PID); err != nil {
 		return err
 	}
 	if im.Pending, err = f.Pending(f.Leader(), true); err != nil {
@@ -157,10 +157,10 @@ func Zombies(pid int) ([]image.Zombie, error) {
 }
 
 // lookThread reads the state of one thread and, for the leader, the process-wide state too.
-func lookThread(ctx context.Context, f *proc.Frozen, th *proc.Thread, im *image.Process, timers []image.PosixTimer, fds []int, more *ungiven) error {
+func lookThread(ctx context.Context, f *ptrace.Frozen, th *ptrace.Thread, im *image.Process, timers []image.PosixTimer, fds []int, more *ungiven) error {
 	b := f.Batch(th)
 	ask := askThread(b)
-	rights, err := proc.AskRights(b)
+	rights, err := ptrace.AskRights(b)
 	if err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func lookThread(ctx context.Context, f *proc.Frozen, th *proc.Thread, im *image.
 	var told *askedOwners
 	if shared != nil {
 		all = askAttributes(b, processAttributes())
-		all.lock = proc.AskLock(b)
+		all.lock = ptrace.AskLock(b)
 		told = askOwners(b, fds)
 	}
 	if err := b.RunAll(ctx); err != nil {
@@ -220,7 +220,7 @@ func lookThread(ctx context.Context, f *proc.Frozen, th *proc.Thread, im *image.
 }
 
 // readAttributes reads the process-wide attributes, which the first thread has queried through q.
-func readAttributes(f *proc.Frozen, b *proc.Batch, q *asked, im *image.Process) (err error) {
+func readAttributes(f *ptrace.Frozen, b *ptrace.Batch, q *asked, im *image.Process) (err error) {
 	if im.Attributes, err = q.answer(b); err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ const threadAnswers = 48 // stack_t, the thread id's address, the signal of the 
 
 // askThread queries the state that only the thread itself can read, and returns the address of the
 // results.
-func askThread(b *proc.Batch) (at uint64) {
+func askThread(b *ptrace.Batch) (at uint64) {
 	at = b.Alloc(threadAnswers)
 	b.Call(unix.SYS_SIGALTSTACK, 0, at)
 	b.Call(unix.SYS_PRCTL, unix.PR_GET_TID_ADDRESS, at+32)
@@ -254,7 +254,7 @@ func askThread(b *proc.Batch) (at uint64) {
 
 // readThread reads the thread state that is visible from outside. It runs after the injection,
 // which may have moved the thread out of a restartable sequence.
-func readThread(f *proc.Frozen, th *proc.Thread) (t image.Thread, err error) {
+func readThread(f *ptrace.Frozen, th *ptrace.Thread) (t image.Thread, err error) {
 	sys := f.Tracer().Sys()
 	stat, err := procfs.ReadThreadStat(th.TID)
 	var errs [7]error
@@ -273,7 +273,7 @@ func readThread(f *proc.Frozen, th *proc.Thread) (t image.Thread, err error) {
 		t.Pending = append([][]byte{th.SigInfo}, t.Pending...)
 	}
 	t.RseqAddr, t.RseqLen, t.RseqSig = rs.Addr, rs.Len, rs.Sig
-	regs := proc.Normalise(th.Regs)
+	regs := ptrace.Normalise(th.Regs)
 	t.Comm, t.Nice = stat.Comm, stat.Nice
 	t.Regs, t.SigMask, t.LeftNS = kernel.Words(&regs), th.SigMask, f.Left(th).Nanoseconds()
 	return t, nil
@@ -282,14 +282,14 @@ func readThread(f *proc.Frozen, th *proc.Thread) (t image.Thread, err error) {
 // sharedAnswers is where the leader stores the results of process-wide queries.
 type sharedAnswers struct {
 	actions, itimers, ptimers uint64
-	brk, dumpable             *proc.Call
-	overruns                  []*proc.Call
+	brk, dumpable             *ptrace.Call
+	overruns                  []*ptrace.Call
 	timers                    []image.PosixTimer
 }
 
 // askShared asks for handlers, timers, brk and flags of the process.
-func askShared(b *proc.Batch, timers []image.PosixTimer) *sharedAnswers {
-	s := &sharedAnswers{timers: timers, overruns: make([]*proc.Call, len(timers))}
+func askShared(b *ptrace.Batch, timers []image.PosixTimer) *sharedAnswers {
+	s := &sharedAnswers{timers: timers, overruns: make([]*ptrace.Call, len(timers))}
 	s.actions = b.Alloc(32 * 64)
 	s.itimers = b.Alloc(32 * 3)
 	s.ptimers = b.Alloc(32 * len(timers))
@@ -309,7 +309,7 @@ func askShared(b *proc.Batch, timers []image.PosixTimer) *sharedAnswers {
 }
 
 // read copies the results into im.
-func (s *sharedAnswers) read(b *proc.Batch, im *image.Process) error {
+func (s *sharedAnswers) read(b *ptrace.Batch, im *image.Process) error {
 	timers := s.timers
 	raw, err := b.Read(s.actions, int(s.ptimers-s.actions)+32*len(timers))
 	if err != nil {

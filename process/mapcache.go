@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // MapCache keeps what Layout has read of smaps, for as long as the process stays frozen. Reading it walks all
@@ -18,7 +18,7 @@ type MapCache struct {
 func (c *MapCache) Seen() []procfs.Map { return c.seen }
 
 // read is f.SMaps. c may be nil.
-func (c *MapCache) read(f *proc.Frozen) (_ []procfs.Map, err error) {
+func (c *MapCache) read(f *ptrace.Frozen) (_ []procfs.Map, err error) {
 	if c == nil {
 		return f.SMaps()
 	}

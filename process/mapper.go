@@ -14,7 +14,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // source is what backs a mapping, within the process.
@@ -36,7 +36,7 @@ func sourceOf(m *image.Mapping) (s source, ok bool) {
 
 // mapper makes mappings.
 type mapper struct {
-	f        *proc.Frozen
+	f        *ptrace.Frozen
 	from     Backing
 	fds      map[source]uint64 // temporary descriptors of the process
 	segments map[int]int       // System V segments by object
@@ -48,7 +48,7 @@ type mapper struct {
 const sourcesAtOnce = fdstore.LeastBatch
 
 // remap carries the steps out.
-func remap(ctx context.Context, f *proc.Frozen, steps []mapStep, from Backing, lock bool) error {
+func remap(ctx context.Context, f *ptrace.Frozen, steps []mapStep, from Backing, lock bool) error {
 	m := &mapper{f: f, from: from, segments: map[int]int{}, lock: lock}
 	for _, part := range splitSteps(steps) {
 		if err := m.runPart(ctx, part); err != nil {
@@ -139,14 +139,14 @@ func (m *mapper) run(ctx context.Context, steps []mapStep) error {
 	}
 	calls := b.Calls()
 	err := b.Run(ctx)
-	if k := slices.IndexFunc(calls, func(c *proc.Call) bool { return c.Done && c.Err() != nil }); k >= 0 {
+	if k := slices.IndexFunc(calls, func(c *ptrace.Call) bool { return c.Done && c.Err() != nil }); k >= 0 {
 		return fmt.Errorf("%v: %w", &steps[sort.SearchInts(ends, k+1)], calls[k].Err())
 	}
 	return err
 }
 
 // add appends the calls of one step.
-func (m *mapper) add(b *proc.Batch, s *mapStep) {
+func (m *mapper) add(b *ptrace.Batch, s *mapStep) {
 	const readWrite = unix.PROT_READ | unix.PROT_WRITE
 	switch s.op {
 	case opUnmap:
@@ -177,7 +177,7 @@ func (m *mapper) add(b *proc.Batch, s *mapStep) {
 }
 
 // attach adds the calls for a part of a System V segment. The first part attaches all of them.
-func attach(b *proc.Batch, s *mapStep, id int) {
+func attach(b *ptrace.Batch, s *mapStep, id int) {
 	const remap = 0o40000 // SHM_REMAP
 	how := uint64(remap)
 	if s.to.ReadOnly {
@@ -191,7 +191,7 @@ func attach(b *proc.Batch, s *mapStep, id int) {
 
 // mmap adds the calls that map the range of s. The kernel refuses one request for more private memory than the
 // machine has, but not a mapping that has merged from several.
-func (m *mapper) mmap(b *proc.Batch, s *mapStep, prot uint32) {
+func (m *mapper) mmap(b *ptrace.Batch, s *mapStep, prot uint32) {
 	to, most := s.to, s.Len()
 	flags, fd := uint64(unix.MAP_FIXED|unix.MAP_PRIVATE), ^uint64(0)
 	if to.Shared {
@@ -311,7 +311,7 @@ func (m *mapper) openFiles(ctx context.Context, steps []mapStep) error {
 	if err != nil {
 		return err
 	}
-	calls := map[source]*proc.Call{}
+	calls := map[source]*ptrace.Call{}
 	b := m.f.Batch(m.f.Leader())
 	for i := range steps {
 		key, ok := sourceOf(cmp.Or(steps[i].to, &image.Mapping{}))
@@ -332,7 +332,7 @@ func (m *mapper) openFiles(ctx context.Context, steps []mapStep) error {
 		return err
 	}
 	for key, c := range calls {
-		if e := proc.Errno(c.Ret); key.write && (e == unix.EACCES || e == unix.EROFS || e == unix.ETXTBSY) {
+		if e := ptrace.Errno(c.Ret); key.write && (e == unix.EACCES || e == unix.EROFS || e == unix.ETXTBSY) {
 			c = b.Call(unix.SYS_OPENAT, atFDCWD, c.Args[1], unix.O_RDONLY|unix.O_CLOEXEC, 0)
 			if err := b.RunAll(ctx); err != nil {
 				return err
@@ -358,12 +358,12 @@ func (m *mapper) close(ctx context.Context) error {
 // Protect changes the protection of a range.
 //
 // Expected errors: those of mprotect(2).
-func Protect(ctx context.Context, f *proc.Frozen, r kernel.Range, prot uint32) error {
+func Protect(ctx context.Context, f *ptrace.Frozen, r kernel.Range, prot uint32) error {
 	return f.Inject(ctx, unix.SYS_MPROTECT, r.Start, r.Len(), uint64(prot))
 }
 
 // lockMemory adds the call that locks or unlocks memory; how is a result of lockOf.
-func lockMemory(b *proc.Batch, at, size uint64, how string) *proc.Call {
+func lockMemory(b *ptrace.Batch, at, size uint64, how string) *ptrace.Call {
 	const onFault = 1
 	switch how {
 	case "lf":
@@ -378,14 +378,14 @@ func lockMemory(b *proc.Batch, at, size uint64, how string) *proc.Call {
 // sealed. Nothing may be mapped afterwards. left names what was not permitted. Source: mlock(2),
 // mseal(2).
 //
-// Expected errors: those of proc.Batch.Run.
-func LockMemory(ctx context.Context, f *proc.Frozen, want *image.Process) (left []string, err error) {
+// Expected errors: those of ptrace.Batch.Run.
+func LockMemory(ctx context.Context, f *ptrace.Frozen, want *image.Process) (left []string, err error) {
 	const mseal = 462 // Linux 6.10
 	b := f.Batch(f.Leader())
 	type made struct {
 		at   uint64
 		what string
-		call *proc.Call
+		call *ptrace.Call
 	}
 	var calls []made
 	for i := range want.Maps {

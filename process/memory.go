@@ -11,14 +11,14 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/placement"
+	"github.com/lampause/lampause/process/placement"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Memory writes the contents of private mappings. It may be used from several
 // goroutines.
 type Memory struct {
-	f       *proc.Frozen
+	f       *ptrace.Frozen
 	maps    []image.Mapping
 	nodes   placement.Runs
 	compare bool
@@ -28,8 +28,8 @@ type Memory struct {
 // NewMemory returns the memory of f, whose mappings are those of want. If shares is set, f may
 // share pages with another process after a fork: equal pages are then not written and stay shared.
 //
-// Expected errors: those of proc.Frozen.OpenMem.
-func NewMemory(f *proc.Frozen, want *image.Process, shares bool) (*Memory, error) {
+// Expected errors: those of ptrace.Frozen.OpenMem.
+func NewMemory(f *ptrace.Frozen, want *image.Process, shares bool) (*Memory, error) {
 	return &Memory{f: f, maps: want.Maps, nodes: placement.Of(want.Placement), compare: shares}, f.OpenMem()
 }
 
@@ -120,7 +120,7 @@ func (m *Memory) Zero(r image.Run) error {
 
 // Drop makes the process discard pages: afterwards they are zero, or as in their file.
 //
-// Expected errors: those of proc.Batch.Run.
+// Expected errors: those of ptrace.Batch.Run.
 func (m *Memory) Drop(ctx context.Context, list []kernel.Range) error {
 	b := m.f.Batch(m.f.Leader())
 	var unlocked []*image.Mapping
@@ -153,7 +153,7 @@ func (m *Memory) Drop(ctx context.Context, list []kernel.Range) error {
 
 // Guard replaces the guard pages in now with those in want.
 //
-// Expected errors: those of proc.Batch.Run; EINVAL before Linux 6.13.
+// Expected errors: those of ptrace.Batch.Run; EINVAL before Linux 6.13.
 func (m *Memory) Guard(ctx context.Context, now, want []image.Range) error {
 	const install, remove = 102, 103 // MADV_GUARD_INSTALL, MADV_GUARD_REMOVE
 	if slices.Equal(now, want) {

@@ -13,8 +13,8 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/placement"
 )
 
 // MakeObject creates the memory or file that o describes, without contents, in the file tree root.

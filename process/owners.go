@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Commands of fcntl(2) that x/sys/unix does not have: asm-generic/fcntl.h.
@@ -32,10 +32,10 @@ const ownerProcess = 1
 type askedOwners struct {
 	fds     []int
 	at      uint64
-	signals []*proc.Call
+	signals []*ptrace.Call
 }
 
-func askOwners(b *proc.Batch, fds []int) *askedOwners {
+func askOwners(b *ptrace.Batch, fds []int) *askedOwners {
 	q := &askedOwners{fds: fds, at: b.Alloc(8 * len(fds))}
 	for i, fd := range fds {
 		b.Call(unix.SYS_FCNTL, uint64(fd), getOwnerEx, q.at+8*uint64(i)) // EBADF with O_PATH: no owner
@@ -45,7 +45,7 @@ func askOwners(b *proc.Batch, fds []int) *askedOwners {
 }
 
 // answer returns the descriptors that have an owner or a signal of their own.
-func (q *askedOwners) answer(b *proc.Batch) ([]image.FileOwner, error) {
+func (q *askedOwners) answer(b *ptrace.Batch) ([]image.FileOwner, error) {
 	raw, err := b.Read(q.at, 8*len(q.fds))
 	if err != nil {
 		return nil, err
@@ -94,7 +94,7 @@ func owners(have, want *image.Process) []change {
 // signal makes O_ASYNC signals carry the right descriptor in si_fd, where the program reads it.
 // The kernel reports the descriptor through which they were enabled. Source: fcntl(2), F_SETSIG;
 // ioctl(2), FIOASYNC.
-func (x *Descriptions) signal(b *proc.Batch, p *image.Process, at map[int]int) {
+func (x *Descriptions) signal(b *ptrace.Batch, p *image.Process, at map[int]int) {
 	for _, o := range p.Owners {
 		if desc := at[o.FD]; o.Signal == 0 || desc == 0 || x.Want[desc-1].Flags&unix.O_ASYNC == 0 ||
 			x.Want[desc-1].Kind == image.FDFile { // a file gets the flag from its lease, which sets the descriptor
@@ -109,7 +109,7 @@ func (x *Descriptions) signal(b *proc.Batch, p *image.Process, at map[int]int) {
 // RestoreOwner gives a descriptor whose socket was replaced its owner and signal again, and O_ASYNC as in flags.
 //
 // Expected errors: those of fcntl(2).
-func RestoreOwner(ctx context.Context, f *proc.Frozen, o image.FileOwner, flags int) error {
+func RestoreOwner(ctx context.Context, f *ptrace.Frozen, o image.FileOwner, flags int) error {
 	b, fd := f.Batch(f.Leader()), uint64(o.FD)
 	b.Call(unix.SYS_IOCTL, fd, fioAsync, b.Words(0)) // see signal
 	b.Call(unix.SYS_FCNTL, fd, setOwnerEx, b.Words(uint64(o.Type)|uint64(o.ID)<<32))

@@ -15,7 +15,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // readTimers lists the POSIX timers of pid, without their times.
@@ -96,11 +96,11 @@ const threadClock = -2
 // could only use the clock of the first thread. Profilers direct the signal to the thread itself,
 // which identifies it.
 //
-// Expected errors: proc.ErrUnsupported.
+// Expected errors: ptrace.ErrUnsupported.
 func checkTimers(im *image.Process) error {
 	for _, t := range im.PTimers {
 		if t.Clock == threadClock && t.Notify&4 == 0 && len(im.Threads) > 1 {
-			return fmt.Errorf("timer %d on the processor time of one thread (CLOCK_THREAD_CPUTIME_ID) that signals the whole process is not supported: %w", t.ID, proc.ErrUnsupported)
+			return fmt.Errorf("timer %d on the processor time of one thread (CLOCK_THREAD_CPUTIME_ID) that signals the whole process is not supported: %w", t.ID, ptrace.ErrUnsupported)
 		}
 	}
 	return nil
@@ -126,7 +126,7 @@ func posixTimers(have, want *image.Process) []change {
 			if t.Clock == threadClock && t.Notify&4 != 0 {
 				by = t.TID
 			}
-			list = append(list, change{tid: by, what: what, do: func(ctx context.Context, f *proc.Frozen, th *proc.Thread) error {
+			list = append(list, change{tid: by, what: what, do: func(ctx context.Context, f *ptrace.Frozen, th *ptrace.Thread) error {
 				return createTimer(ctx, f.Batch(th), t)
 			}})
 		}
@@ -160,7 +160,7 @@ func sameTimer(a, b image.PosixTimer) bool {
 //
 // Source: PR_TIMER_CREATE_RESTORE_IDS, Linux 6.15. Older kernels count ids upwards per process, so
 // creating and deleting timers reaches any id in a new process.
-func createTimer(ctx context.Context, b *proc.Batch, t image.PosixTimer) error {
+func createTimer(ctx context.Context, b *ptrace.Batch, t image.PosixTimer) error {
 	const restoreIDs, idsAtOnce = 77, 1 << 14
 	event := b.Words(t.Value, uint64(uint32(t.Signal))|uint64(uint32(t.Notify))<<32, uint64(uint32(t.TID)), 0, 0, 0, 0, 0)
 	id := b.Bytes(binary.LittleEndian.AppendUint32(nil, uint32(t.ID)))

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // PermitReaders lets other processes of the same user read the memory of a restarted process that
@@ -19,8 +19,8 @@ import (
 // allowed. So the permission goes to every process that maps a library known to grant it at
 // startup. Source: PR_SET_PTRACER(2const).
 //
-// Expected errors: those of proc.Batch.RunAll.
-func PermitReaders(ctx context.Context, f *proc.Frozen, p *image.Process) error {
+// Expected errors: those of ptrace.Batch.RunAll.
+func PermitReaders(ctx context.Context, f *ptrace.Frozen, p *image.Process) error {
 	if !slices.ContainsFunc(p.Maps, func(m image.Mapping) bool { return m.File != nil && readByOthers(m.File.Path) }) {
 		return nil
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // redirect puts old, the vdso of another kernel, where the program expects it. The functions of
@@ -23,7 +23,7 @@ import (
 // executed program is unmapped, and the kernel's own pages are moved elsewhere. redirect returns
 // want with the mappings that should exist now; finish writes the contents of old. Source:
 // vdso(7).
-func redirect(ctx context.Context, f *proc.Frozen, maps []procfs.Map, want *image.Process, old []byte) (_ *image.Process, finish func() error, err error) {
+func redirect(ctx context.Context, f *ptrace.Frozen, maps []procfs.Map, want *image.Process, old []byte) (_ *image.Process, finish func() error, err error) {
 	k := slices.IndexFunc(want.Maps, func(m image.Mapping) bool { return m.Kind == image.MapVDSO })
 	now := specials(maps)
 	v := slices.IndexFunc(now, func(m procfs.Map) bool { return m.Path == "[vdso]" })

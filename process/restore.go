@@ -12,9 +12,9 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/placement"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Left is a difference that could not be removed.
@@ -50,8 +50,8 @@ var errUnsettled = errors.New("it does not stay as it was set")
 //
 // It can be called again after an error.
 //
-// Expected errors: those of proc.Batch.Run, with the kind of state; image.ErrMismatch for registers.
-func Restore(ctx context.Context, f *proc.Frozen, want *image.Process) (left []Left, err error) {
+// Expected errors: those of ptrace.Batch.Run, with the kind of state; image.ErrMismatch for registers.
+func Restore(ctx context.Context, f *ptrace.Frozen, want *image.Process) (left []Left, err error) {
 	err = f.Tracer().Do(func() error {
 		if err := stop(f, unix.Signal(want.Stopped)); err != nil {
 			return err
@@ -75,9 +75,9 @@ func Restore(ctx context.Context, f *proc.Frozen, want *image.Process) (left []L
 // thawed, and that any other process runs. The signal used for this is dequeued with the other
 // pending signals. A process that is already stopped continues and stops again: its parent may
 // have been notified since the epoch, and would otherwise wait for the notification in vain.
-func stop(f *proc.Frozen, by unix.Signal) error {
+func stop(f *ptrace.Frozen, by unix.Signal) error {
 	f.LeaveStopped, f.StopBy = by != 0, by
-	proc.ForgetStop(f.Threads)
+	ptrace.ForgetStop(f.Threads)
 	if f.GroupStop == 0 {
 		return nil
 	}
@@ -88,7 +88,7 @@ func stop(f *proc.Frozen, by unix.Signal) error {
 }
 
 // settle applies changes until nothing differs. Differences that survive two attempts are left.
-func settle(ctx context.Context, f *proc.Frozen, threads map[int]*proc.Thread, want *image.Process) (left []Left, err error) {
+func settle(ctx context.Context, f *ptrace.Frozen, threads map[int]*ptrace.Thread, want *image.Process) (left []Left, err error) {
 	var failed map[string]error
 	for round := 0; ; round++ {
 		have, err := Look(ctx, f)
@@ -135,7 +135,7 @@ func differences(have, want *image.Process) []change {
 }
 
 // setRegisters sets the registers with which the threads resume.
-func setRegisters(ctx context.Context, f *proc.Frozen, threads map[int]*proc.Thread, want *image.Process) error {
+func setRegisters(ctx context.Context, f *ptrace.Frozen, threads map[int]*ptrace.Thread, want *image.Process) error {
 	if err := permitRegisters(ctx, f, want); err != nil {
 		return err
 	}

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // rights gives every thread the user, groups and capabilities that it had. A thread cannot regain
@@ -20,12 +20,12 @@ func rights(have, want *image.Process) []change {
 	for i := range want.Threads {
 		t := &want.Threads[i]
 		k := slices.IndexFunc(have.Threads, func(h image.Thread) bool { return h.TID == t.TID })
-		if t.Rights == nil || k < 0 || proc.RightsDiffer(have.Threads[k].Rights, t.Rights) == "" {
+		if t.Rights == nil || k < 0 || ptrace.RightsDiffer(have.Threads[k].Rights, t.Rights) == "" {
 			continue
 		}
 		list = append(list, change{
 			tid: t.TID, what: fmt.Sprintf("thread %d: rights", t.TID),
-			do: func(ctx context.Context, f *proc.Frozen, th *proc.Thread) error {
+			do: func(ctx context.Context, f *ptrace.Frozen, th *ptrace.Thread) error {
 				if _, err := f.SetRights(ctx, th, t.Rights); err != nil {
 					return err
 				}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Where and when a thread runs: sched(7), set_mempolicy(2).
@@ -22,10 +22,10 @@ const (
 // schedulingQuery holds the queries of a batch for the scheduling of a thread.
 type schedulingQuery struct {
 	attr, mode, nodes uint64 // where the answers are
-	sched, memory     *proc.Call
+	sched, memory     *ptrace.Call
 }
 
-func askScheduling(b *proc.Batch) *schedulingQuery {
+func askScheduling(b *ptrace.Batch) *schedulingQuery {
 	q := &schedulingQuery{attr: b.Alloc(schedAttrSize), mode: b.Alloc(8), nodes: b.Alloc(maxNodes / 8)}
 	q.sched = b.Call(unix.SYS_SCHED_GETATTR, 0, q.attr, schedAttrSize, 0)
 	q.memory = b.Call(unix.SYS_GET_MEMPOLICY, q.mode, q.nodes, maxNodes, 0, 0)
@@ -33,7 +33,7 @@ func askScheduling(b *proc.Batch) *schedulingQuery {
 }
 
 // answer copies the results that the kernel supplied into t.
-func (q *schedulingQuery) answer(b *proc.Batch, t *image.Thread) error {
+func (q *schedulingQuery) answer(b *ptrace.Batch, t *image.Thread) error {
 	raw, err := b.Read(q.attr, int(q.nodes-q.attr)+maxNodes/8)
 	if err != nil {
 		return err
@@ -117,8 +117,8 @@ func scheduling(have, want *image.Thread) []change {
 // Seat has threads run on a processor for a moment; seats has it by their ids. Linux then wakes them there or
 // nearby, although their affinities are as before.
 //
-// Expected errors: those of proc.Batch.RunAll, and of sched_setaffinity(2) for the affinity that a thread had.
-func Seat(ctx context.Context, f *proc.Frozen, seats map[int]int) error {
+// Expected errors: those of ptrace.Batch.RunAll, and of sched_setaffinity(2) for the affinity that a thread had.
+func Seat(ctx context.Context, f *ptrace.Frozen, seats map[int]int) error {
 	for _, th := range f.Threads {
 		st, err := procfs.ReadStatus(th.TID)
 		if err != nil {

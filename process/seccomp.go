@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 func sameFilter(a, b image.SeccompFilter) bool {
@@ -39,7 +39,7 @@ func checkSharedFilters(p *image.Process) error {
 			continue
 		}
 		if slices.ContainsFunc(seen, func(f image.SeccompFilter) bool { return sameFilter(f, own[0]) }) {
-			return proc.Unsupported("a seccomp filter that several threads have, but not all, is not supported")
+			return ptrace.Unsupported("a seccomp filter that several threads have, but not all, is not supported")
 		}
 		seen = append(seen, own[0])
 	}
@@ -48,7 +48,7 @@ func checkSharedFilters(p *image.Process) error {
 
 // checkFilters refuses threads whose seccomp filters differ from want. A thread that has ended is
 // recreated with the filters of the first thread. Call it after CheckFree.
-func checkFilters(f *proc.Frozen, want *image.Process) error {
+func checkFilters(f *ptrace.Frozen, want *image.Process) error {
 	live, err := byInnerID(f)
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func install(tid int, filter image.SeccompFilter, all bool) change {
 	if all {
 		flags |= unix.SECCOMP_FILTER_FLAG_TSYNC | unix.SECCOMP_FILTER_FLAG_TSYNC_ESRCH
 	}
-	return change{tid: tid, what: fmt.Sprintf("thread %d: seccomp filter", tid), do: func(ctx context.Context, f *proc.Frozen, th *proc.Thread) error {
+	return change{tid: tid, what: fmt.Sprintf("thread %d: seccomp filter", tid), do: func(ctx context.Context, f *ptrace.Frozen, th *ptrace.Thread) error {
 		if err := f.SuspendFilters(); err != nil {
 			return err
 		}

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // actions compares the signal handlers.
@@ -46,7 +46,7 @@ func flushPending(have, want *image.Process) []change {
 	for i := range have.Threads {
 		list = append(list, change{
 			tid: have.Threads[i].TID, what: "pending signals", moving: true,
-			do: func(ctx context.Context, f *proc.Frozen, th *proc.Thread) error {
+			do: func(ctx context.Context, f *ptrace.Frozen, th *ptrace.Thread) error {
 				f.DropSignal(th)
 				return flush(ctx, f, th)
 			},
@@ -56,7 +56,7 @@ func flushPending(have, want *image.Process) []change {
 }
 
 // flush makes a thread dequeue its own signals and those of the process until none is left.
-func flush(ctx context.Context, f *proc.Frozen, th *proc.Thread) error {
+func flush(ctx context.Context, f *ptrace.Frozen, th *ptrace.Thread) error {
 	b := f.Batch(th)
 	all, now := b.Words(^uint64(0)), b.Words(0, 0)
 	for {

@@ -7,14 +7,14 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // LayoutBare is the beginning of LayoutAnew, for a process that is built ahead: only the kernel's own pages
 // are left, at their addresses in want. Reshape and LayoutRest follow.
 //
 // Expected errors: those of LayoutAnew.
-func LayoutBare(ctx context.Context, f *proc.Frozen, want *image.Process) error {
+func LayoutBare(ctx context.Context, f *ptrace.Frozen, want *image.Process) error {
 	if !hasVDSO(want) {
 		return fmt.Errorf("%w: the program has no vdso", image.ErrMismatch)
 	}
@@ -73,8 +73,8 @@ func Ahead(want *image.Process, made func(*image.Mapping) bool) (list []image.Ma
 // contents. Each of next continues one of have at most: the kernel does not merge two mappings that both have
 // pages, and mremap(2) would refuse the result.
 //
-// Expected errors: those of proc.Batch.Run; the mappings are then unknown.
-func Reshape(ctx context.Context, f *proc.Frozen, have, next []image.Mapping) (kept []kernel.Range, err error) {
+// Expected errors: those of ptrace.Batch.Run; the mappings are then unknown.
+func Reshape(ctx context.Context, f *ptrace.Frozen, have, next []image.Mapping) (kept []kernel.Range, err error) {
 	var made []mapStep
 	have, next = merged(have), merged(next)
 	for i := range next {
@@ -131,7 +131,7 @@ func merged(maps []image.Mapping) (out []image.Mapping) {
 // LayoutRest completes LayoutBare. Reshape has made the result of Ahead for want and made.
 //
 // Expected errors: those of LayoutAnew.
-func LayoutRest(ctx context.Context, f *proc.Frozen, want *image.Process, from Backing, made func(*image.Mapping) bool) error {
+func LayoutRest(ctx context.Context, f *ptrace.Frozen, want *image.Process, from Backing, made func(*image.Mapping) bool) error {
 	return f.Tracer().Do(func() error {
 		if err := f.Avoid(ctx, ranges(want)); err != nil {
 			return err

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // RestoreSysV turns have, the System V objects in the IPC namespace of f, into want: ids, keys,
@@ -18,8 +18,8 @@ import (
 // user stays until it has been mapped.
 //
 // Expected errors: those of the calls, with the object; EEXIST when an id is already taken.
-func RestoreSysV(ctx context.Context, f *proc.Frozen, have, want *image.SysV) (err error) {
-	defer func() { err = errors.Join(err, proc.EndNumbering(context.WithoutCancel(ctx), f)) }()
+func RestoreSysV(ctx context.Context, f *ptrace.Frozen, have, want *image.SysV) (err error) {
+	defer func() { err = errors.Join(err, ptrace.EndNumbering(context.WithoutCancel(ctx), f)) }()
 	return errors.Join(
 		match(have.Segments, want.Segments, "segment", segmentID,
 			func(s *image.SysVSegment) error {
@@ -63,7 +63,7 @@ const Attachable = 0o600
 // newer one with its key is removed.
 //
 // Expected errors: those of RestoreSysV.
-func ProvideSegment(ctx context.Context, f *proc.Frozen, s image.SysVSegment) error {
+func ProvideSegment(ctx context.Context, f *ptrace.Frozen, s image.SysVSegment) error {
 	live, err := f.ReadSysV(ctx)
 	if err != nil {
 		return err
@@ -78,8 +78,8 @@ func ProvideSegment(ctx context.Context, f *proc.Frozen, s image.SysVSegment) er
 
 // AttachSegment maps segment s for writing somewhere in f, whatever its permissions allow, and returns the address.
 //
-// Expected errors: those of proc.Batch.Run.
-func AttachSegment(ctx context.Context, f *proc.Frozen, s *image.SysVSegment) (uint64, error) {
+// Expected errors: those of ptrace.Batch.Run.
+func AttachSegment(ctx context.Context, f *ptrace.Frozen, s *image.SysVSegment) (uint64, error) {
 	var addr uint64
 	err := SetSegmentMode(ctx, f, s.ID, s.Mode, s.Mode|Attachable)
 	if err == nil {
@@ -98,8 +98,8 @@ func AttachSegment(ctx context.Context, f *proc.Frozen, s *image.SysVSegment) (u
 
 // SetSegmentMode changes the permissions of a segment from have to want. Source: shmctl(2), IPC_SET.
 //
-// Expected errors: those of proc.Batch.Run.
-func SetSegmentMode(ctx context.Context, f *proc.Frozen, id int, have, want uint32) error {
+// Expected errors: those of ptrace.Batch.Run.
+func SetSegmentMode(ctx context.Context, f *ptrace.Frozen, id int, have, want uint32) error {
 	const size, modeAt = 112, 20 // struct shmid64_ds
 	if have == want {
 		return nil
@@ -119,8 +119,8 @@ func SetSegmentMode(ctx context.Context, f *proc.Frozen, id int, have, want uint
 // RestoreSemUndo restores the undo adjustments of a process for the semaphores of v. Call it after
 // RestoreSysV: setting values makes the kernel clear the adjustments of all processes.
 //
-// Expected errors: those of proc.Batch.Run.
-func RestoreSemUndo(ctx context.Context, f *proc.Frozen, v *image.SysV, want *image.Process) error {
+// Expected errors: those of ptrace.Batch.Run.
+func RestoreSemUndo(ctx context.Context, f *ptrace.Frozen, v *image.SysV, want *image.Process) error {
 	if v == nil {
 		return nil
 	}
@@ -138,7 +138,7 @@ func RestoreSemUndo(ctx context.Context, f *proc.Frozen, v *image.SysV, want *im
 	}
 }
 
-func changeSemUndo(ctx context.Context, f *proc.Frozen, sets []image.SysVSemaphores, have, want []image.SemUndo) error {
+func changeSemUndo(ctx context.Context, f *ptrace.Frozen, sets []image.SysVSemaphores, have, want []image.SemUndo) error {
 	by := map[[2]int]int{}
 	for _, u := range have {
 		by[[2]int{u.ID, u.Num}] -= u.Add
@@ -204,7 +204,7 @@ func match[T any](have, want []T, kind string, id func(*T) (int, int32), remove,
 }
 
 // RemoveSysV removes the objects of v, skipping those that were never made or are being removed.
-func RemoveSysV(ctx context.Context, f *proc.Frozen, v *image.SysV) error {
+func RemoveSysV(ctx context.Context, f *ptrace.Frozen, v *image.SysV) error {
 	var errs []error
 	gone := func(err error) {
 		if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.EIDRM) {

@@ -10,17 +10,17 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/progress"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // table is the descriptor table of one process while it is being restored.
 type table struct {
-	f    *proc.Frozen
+	f    *ptrace.Frozen
 	want *image.Process
 	have []descriptor // at the last look
 	plan tablePlan    // turns have into want
@@ -106,7 +106,7 @@ func (x *Descriptions) look(ctx context.Context, t *table) error {
 }
 
 // lookAt reads descriptor num of f, which should have description id.
-func (x *Descriptions) lookAt(ctx context.Context, f *proc.Frozen, dir *procfs.Descriptors, num, id int) (descriptor, error) {
+func (x *Descriptions) lookAt(ctx context.Context, f *ptrace.Frozen, dir *procfs.Descriptors, num, id int) (descriptor, error) {
 	d, err := readDescriptor(dir, num)
 	if err != nil || !x.Has(id) {
 		return d, err
@@ -145,9 +145,9 @@ func readDescriptor(dir *procfs.Descriptors, num int) (d descriptor, err error) 
 // maps each to its live process; a process missing from frozen is skipped from here on. Every
 // description must exist.
 //
-// Expected errors: those of proc.Batch.Run and stream.Install. The tables are then partly
+// Expected errors: those of ptrace.Batch.Run and socket.Install. The tables are then partly
 // changed; the call can be repeated.
-func (x *Descriptions) Install(ctx context.Context, frozen map[*image.Process]*proc.Frozen) error {
+func (x *Descriptions) Install(ctx context.Context, frozen map[*image.Process]*ptrace.Frozen) error {
 	x.tables = nil
 	if err := x.Trim(); err != nil {
 		return err
@@ -166,7 +166,7 @@ func (x *Descriptions) Install(ctx context.Context, frozen map[*image.Process]*p
 
 // each runs fn for all tables at the same time.
 func (x *Descriptions) each(fn func(t *table) error) error {
-	g := proc.NewGroup()
+	g := ptrace.NewGroup()
 	for _, t := range x.tables {
 		g.Go(func() error {
 			if err := fn(t); err != nil {
@@ -184,7 +184,7 @@ func (x *Descriptions) install(ctx context.Context, t *table) error {
 	for _, e := range t.plan.unregister { // ENOENT: the entry is of another file that had the number
 		b.Call(unix.SYS_EPOLL_CTL, uint64(e.set), unix.EPOLL_CTL_DEL, uint64(e.fd), 0)
 	}
-	var needed []*proc.Call
+	var needed []*ptrace.Call
 	for _, num := range t.plan.close {
 		needed = append(needed, b.Call(unix.SYS_CLOSE, uint64(num)))
 	}
@@ -202,21 +202,21 @@ func (x *Descriptions) install(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
-	items := make([]stream.Item, len(t.plan.install))
+	items := make([]socket.Item, len(t.plan.install))
 	for i, fd := range t.plan.install {
-		items[i] = stream.Item{FD: fd.Num, CloExec: fd.CloExec, File: x.file(fd.Desc)}
+		items[i] = socket.Item{FD: fd.Num, CloExec: fd.CloExec, File: x.file(fd.Desc)}
 		if items[i].File == nil {
 			return x.named(fd.Desc, errClosed)
 		}
 	}
-	return stream.Install(ctx, t.f, x.storage(), items)
+	return socket.Install(ctx, t.f, x.storage(), items)
 }
 
 // Attach restores the state that depends on the descriptors from Install: locks, leases, and the
 // entries of epoll sets.
 //
 // Expected errors: EAGAIN (somebody else has a lock); image.ErrMismatch; those of
-// proc.Batch.Run.
+// ptrace.Batch.Run.
 func (x *Descriptions) Attach(ctx context.Context) error {
 	if err := x.lock(ctx); errors.Is(err, unix.EAGAIN) {
 		return fmt.Errorf("somebody else took a lock: %w", err)

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Controlling returns our descriptor through which a session acquires a terminal, or -1 if we have
@@ -22,14 +22,14 @@ func (x *Descriptions) Controlling(terminal uint64) int {
 // processes that had opened their terminal by that name.
 //
 // Expected errors: those of open(2).
-func (x *Descriptions) OpenControl(ctx context.Context, f *proc.Frozen, terminal uint64) error {
+func (x *Descriptions) OpenControl(ctx context.Context, f *ptrace.Frozen, terminal uint64) error {
 	for i := range x.Want {
 		id, d := i+1, &x.Want[i]
 		if !x.held.StandIn[id] || d.Pty.ID != terminal {
 			continue
 		}
 		err := withControl(ctx, f, d.OpenFlags(), func(theirs int) error {
-			fd, err := proc.Dup(x.Sys, f.PID, f, theirs)
+			fd, err := ptrace.Dup(x.Sys, f.PID, f, theirs)
 			if err != nil {
 				return err
 			}
@@ -46,7 +46,7 @@ func (x *Descriptions) OpenControl(ctx context.Context, f *proc.Frozen, terminal
 }
 
 // withControl has f open its controlling terminal, and close it after fn.
-func withControl(ctx context.Context, f *proc.Frozen, flags int, fn func(theirs int) error) error {
+func withControl(ctx context.Context, f *ptrace.Frozen, flags int, fn func(theirs int) error) error {
 	b := f.Batch(f.Leader())
 	cwd := unix.AT_FDCWD
 	open := b.Call(unix.SYS_OPENAT, uint64(cwd), b.String("/dev/tty"), uint64(flags|unix.O_NOCTTY|unix.O_CLOEXEC), 0) //nolint:gosec // as the kernel takes it
@@ -60,15 +60,15 @@ func withControl(ctx context.Context, f *proc.Frozen, flags int, fn func(theirs 
 // Control makes the terminal behind our descriptor fd the controlling terminal of the session that
 // f leads, which must have none. Processes created afterwards inherit it.
 // Source: ioctl_tty(2), TIOCSCTTY.
-func Control(ctx context.Context, f *proc.Frozen, fd int) error {
-	return f.InjectWith(ctx, fd, func(b *proc.Batch, theirs uint64) *proc.Call {
+func Control(ctx context.Context, f *ptrace.Frozen, fd int) error {
+	return f.InjectWith(ctx, fd, func(b *ptrace.Batch, theirs uint64) *ptrace.Call {
 		return b.Call(unix.SYS_IOCTL, theirs, unix.TIOCSCTTY, 0)
 	})
 }
 
 // LeaveControl makes f give up its controlling terminal; if f leads its session, the whole session
 // loses it.
-func LeaveControl(ctx context.Context, f *proc.Frozen) error {
+func LeaveControl(ctx context.Context, f *ptrace.Frozen) error {
 	return withControl(ctx, f, unix.O_RDWR, func(theirs int) error {
 		return f.Inject(ctx, unix.SYS_IOCTL, uint64(theirs), unix.TIOCNOTTY, 0) //nolint:gosec // a descriptor
 	})
@@ -77,11 +77,11 @@ func LeaveControl(ctx context.Context, f *proc.Frozen) error {
 // SetForeground makes group the foreground process group of the terminal of f's session. Group 0
 // stands for an empty group, as between the end of a job and the moment the shell notices it. A
 // helper process creates that group; it gets the pid in helper, or any pid if none is given.
-func SetForeground(ctx context.Context, f *proc.Frozen, group int, helper ...int) error {
+func SetForeground(ctx context.Context, f *ptrace.Frozen, group int, helper ...int) error {
 	if group != 0 {
 		return setForeground(ctx, f, group)
 	}
-	h, err := f.CloneProcess(ctx, proc.CloneArgs{SetTID: helper})
+	h, err := f.CloneProcess(ctx, ptrace.CloneArgs{SetTID: helper})
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func SetForeground(ctx context.Context, f *proc.Frozen, group int, helper ...int
 	return errors.Join(err, h.Kill(), f.Reap(ctx, st.Inner()))
 }
 
-func setForeground(ctx context.Context, f *proc.Frozen, group int) error {
+func setForeground(ctx context.Context, f *ptrace.Frozen, group int) error {
 	return withControl(ctx, f, unix.O_RDWR, func(theirs int) error {
 		b := f.Batch(f.Leader())
 		b.Call(unix.SYS_IOCTL, uint64(theirs), unix.TIOCSPGRP, b.Words(uint64(group))) //nolint:gosec // a descriptor, and a pid
@@ -106,7 +106,7 @@ func setForeground(ctx context.Context, f *proc.Frozen, group int) error {
 // ClosesOnExec reports whether f's descriptor fd of a terminal is closed when f executes another
 // program. A terminal that was opened through its master with O_CLOEXEC keeps that flag
 // permanently, and /proc shows it for all its descriptors.
-func ClosesOnExec(ctx context.Context, f *proc.Frozen, fd int) (bool, error) {
+func ClosesOnExec(ctx context.Context, f *ptrace.Frozen, fd int) (bool, error) {
 	b := f.Batch(f.Leader())
 	flags := b.Call(unix.SYS_FCNTL, uint64(fd), unix.F_GETFD) //nolint:gosec // a descriptor
 	err := b.Run(ctx)

@@ -12,12 +12,12 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // byInnerID maps the threads by the ids that they see themselves.
-func byInnerID(f *proc.Frozen) (map[int]*proc.Thread, error) {
-	out := map[int]*proc.Thread{}
+func byInnerID(f *ptrace.Frozen) (map[int]*ptrace.Thread, error) {
+	out := map[int]*ptrace.Thread{}
 	for _, th := range f.Threads {
 		st, err := procfs.ReadStatus(th.TID)
 		if err != nil {
@@ -31,8 +31,8 @@ func byInnerID(f *proc.Frozen) (map[int]*proc.Thread, error) {
 // EndThreads ends the threads that want does not have. Call it before memory is
 // put back.
 //
-// Expected errors: those of proc.Frozen.ExitThread.
-func EndThreads(ctx context.Context, f *proc.Frozen, want *image.Process) error {
+// Expected errors: those of ptrace.Frozen.ExitThread.
+func EndThreads(ctx context.Context, f *ptrace.Frozen, want *image.Process) error {
 	live, err := byInnerID(f)
 	if err != nil {
 		return err
@@ -51,11 +51,11 @@ func EndThreads(ctx context.Context, f *proc.Frozen, want *image.Process) error 
 // MakeThread creates thread tid ahead of Restore, unless the process has it already: the /proc
 // files of a thread cannot be opened before the thread exists.
 //
-// Expected errors: those of proc.Frozen.CloneThread.
-func MakeThread(ctx context.Context, f *proc.Frozen, tid int) error {
+// Expected errors: those of ptrace.Frozen.CloneThread.
+func MakeThread(ctx context.Context, f *ptrace.Frozen, tid int) error {
 	live, err := byInnerID(f)
 	if err == nil && live[tid] == nil {
-		_, err = f.CloneThread(ctx, proc.CloneArgs{SetTID: []int{tid}})
+		_, err = f.CloneThread(ctx, ptrace.CloneArgs{SetTID: []int{tid}})
 	}
 	return err
 }
@@ -63,14 +63,14 @@ func MakeThread(ctx context.Context, f *proc.Frozen, tid int) error {
 // makeThreads gives the process the threads that it lacks, and returns those of
 // want by their ids; 0 is the first one. now is want with the ids that the
 // threads really have.
-func makeThreads(ctx context.Context, f *proc.Frozen, want *image.Process) (threads map[int]*proc.Thread, now *image.Process, err error) {
+func makeThreads(ctx context.Context, f *ptrace.Frozen, want *image.Process) (threads map[int]*ptrace.Thread, now *image.Process, err error) {
 	live, err := byInnerID(f)
 	if err != nil {
 		return nil, nil, err
 	}
 	w := *want
 	w.Threads, w.PTimers = slices.Clone(want.Threads), slices.Clone(want.PTimers)
-	threads = map[int]*proc.Thread{0: f.Leader()}
+	threads = map[int]*ptrace.Thread{0: f.Leader()}
 	for i := range w.Threads {
 		t := &w.Threads[i]
 		th := live[t.TID]
@@ -87,8 +87,8 @@ func makeThreads(ctx context.Context, f *proc.Frozen, want *image.Process) (thre
 // makeThread makes a thread with its old id. Where that is not permitted, or the
 // id was given to another process (in a pid namespace that is not the pod's own),
 // any id will do for the kernel; the C library's copy of it is corrected then.
-func makeThread(ctx context.Context, f *proc.Frozen, p *image.Process, t *image.Thread) (*proc.Thread, error) {
-	a := proc.CloneArgs{SetTID: []int{t.TID}}
+func makeThread(ctx context.Context, f *ptrace.Frozen, p *image.Process, t *image.Thread) (*ptrace.Thread, error) {
+	a := ptrace.CloneArgs{SetTID: []int{t.TID}}
 	th, err := f.CloneThread(ctx, a)
 	for try := 0; errors.Is(err, unix.EEXIST) && try < 50; try++ {
 		time.Sleep(time.Millisecond) // the old thread may be about to exit
@@ -97,7 +97,7 @@ func makeThread(ctx context.Context, f *proc.Frozen, p *image.Process, t *image.
 	if !errors.Is(err, unix.EPERM) && !errors.Is(err, unix.EEXIST) {
 		return th, err
 	}
-	if th, err = f.CloneThread(ctx, proc.CloneArgs{}); err != nil {
+	if th, err = f.CloneThread(ctx, ptrace.CloneArgs{}); err != nil {
 		return nil, err
 	}
 	st, err := procfs.ReadStatus(th.TID)
@@ -158,7 +158,7 @@ func thread(have, want *image.Thread) []change {
 }
 
 // askRseq adds a registration that must fail: with EINVAL if the thread has one already.
-func askRseq(b *proc.Batch) *proc.Call {
+func askRseq(b *ptrace.Batch) *ptrace.Call {
 	const inKernel, size = 0xffff << 48, 32
 	return b.Call(unix.SYS_RSEQ, inKernel, size, 0, 0)
 }

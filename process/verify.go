@@ -13,7 +13,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // Verify is the second look at descriptors, after everything is restored: the plan of each table
@@ -78,7 +78,7 @@ func (p *tablePlan) left() (list []Left) {
 	return list
 }
 
-// isOwn reports whether this package had to restore the state of description id. Package stream
+// isOwn reports whether this package had to restore the state of description id. Package socket
 // finishes its work on TCP sockets only when they are released.
 func (x *Descriptions) isOwn(id int) bool {
 	return x.Has(id) && !x.lent[id-1] && !fdkind.Of(&x.Want[id-1]).Foreign

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Descriptions of restored, and the descriptors of its first process that have the same numbers.
@@ -56,7 +56,7 @@ func restored(t *testing.T) *Descriptions {
 		Note:  func(n job.Note) { t.Error(n) },
 	}
 	t.Cleanup(func() { _ = x.Close() })
-	frozen := map[*image.Process]*proc.Frozen{first: frozenProgram(t), x.Procs[1]: frozenProgram(t)}
+	frozen := map[*image.Process]*ptrace.Frozen{first: frozenProgram(t), x.Procs[1]: frozenProgram(t)}
 	if err := x.MakeAll(nil); err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func restored(t *testing.T) *Descriptions {
 }
 
 // frozenProgram starts a program, and freezes it once it has answered.
-func frozenProgram(t *testing.T) *proc.Frozen {
+func frozenProgram(t *testing.T) *ptrace.Frozen {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "cat")
 	in, err := cmd.StdinPipe()
@@ -75,7 +75,7 @@ func frozenProgram(t *testing.T) *proc.Frozen {
 	if err := errors.Join(err, err2, cmd.Start()); err != nil {
 		t.Fatal(err)
 	}
-	tracer := proc.NewTracer(nil)
+	tracer := ptrace.NewTracer(nil)
 	t.Cleanup(func() { _, _, _ = tracer.Close(), cmd.Process.Kill(), cmd.Wait() })
 	_, err = in.Write([]byte{0})
 	_, err2 = out.Read(make([]byte, 1))
@@ -91,14 +91,14 @@ func frozenProgram(t *testing.T) *proc.Frozen {
 // processes changes then.
 func TestSecondLook(t *testing.T) {
 	type call []uint64
-	unlock := func(num, how uint64) func(b *proc.Batch) call {
-		return func(b *proc.Batch) call { return call{unix.SYS_FCNTL, num, how, b.Words(unix.F_UNLCK, 0, 0, 0)} }
+	unlock := func(num, how uint64) func(b *ptrace.Batch) call {
+		return func(b *ptrace.Batch) call { return call{unix.SYS_FCNTL, num, how, b.Words(unix.F_UNLCK, 0, 0, 0)} }
 	}
-	plain := func(c ...uint64) func(*proc.Batch) call { return func(*proc.Batch) call { return c } }
+	plain := func(c ...uint64) func(*ptrace.Batch) call { return func(*ptrace.Batch) call { return c } }
 	for _, c := range []struct {
 		found   string
 		process int
-		change  func(b *proc.Batch) call
+		change  func(b *ptrace.Batch) call
 	}{
 		{"process 1: descriptor 0 is open", 0, plain(unix.SYS_DUP, aCounter)},
 		{"process 1: descriptor 6 is closed", 0, plain(unix.SYS_CLOSE, itsPeer)},
@@ -106,15 +106,15 @@ func TestSecondLook(t *testing.T) {
 		{"process 2: close-on-exec of descriptor 9", 1, plain(unix.SYS_FCNTL, 9, unix.F_SETFD, 0)},
 		{"offset 1, not 5", 1, plain(unix.SYS_LSEEK, 9, 1, unix.SEEK_SET)},
 		{"descriptor 3 (eventfd) of process 1: flags 02, not 04002", 0, plain(unix.SYS_FCNTL, aCounter, unix.F_SETFL, 0)},
-		{"counter 3, not 2", 0, func(b *proc.Batch) call { return call{unix.SYS_WRITE, aCounter, b.Words(1), 8} }},
+		{"counter 3, not 2", 0, func(b *ptrace.Batch) call { return call{unix.SYS_WRITE, aCounter, b.Words(1), 8} }},
 		{"(epoll) of process 1: its entries", 0, plain(unix.SYS_EPOLL_CTL, aSet, unix.EPOLL_CTL_DEL, aCounter, 0)},
-		{"(epoll) of process 1: its entries", 0, func(b *proc.Batch) call {
+		{"(epoll) of process 1: its entries", 0, func(b *ptrace.Batch) call {
 			return call{unix.SYS_EPOLL_CTL, aSet, unix.EPOLL_CTL_MOD, aCounter, b.Words(unix.EPOLLIN|8<<32, 0)}
 		}},
 		{"locks of the file of descriptor 1", 0, unlock(sameFile, unix.F_SETLK)},
 		{"its locks", 1, unlock(9, unix.F_OFD_SETLK)},
 		{"its locks", 1, plain(unix.SYS_FLOCK, 9, unix.LOCK_SH)},
-		{"descriptor 5 (unix-pair) of process 1: option passcred 0, not 1", 0, func(b *proc.Batch) call {
+		{"descriptor 5 (unix-pair) of process 1: option passcred 0, not 1", 0, func(b *ptrace.Batch) call {
 			return call{unix.SYS_SETSOCKOPT, aSocket, unix.SOL_SOCKET, unix.SO_PASSCRED, b.Words(0), 4}
 		}},
 	} {
@@ -142,7 +142,7 @@ func TestSecondLookAtOurs(t *testing.T) {
 
 	x = restored(t)
 	x.Want[sameFile-1].Locks = x.Want[aFile-1].Locks
-	frozen := map[*image.Process]*proc.Frozen{x.Procs[0]: x.tables[0].f}
+	frozen := map[*image.Process]*ptrace.Frozen{x.Procs[0]: x.tables[0].f}
 	if err := errors.Join(unix.Dup3(x.FD(aFile), x.FD(sameFile), unix.O_CLOEXEC), x.Install(t.Context(), frozen), x.Attach(t.Context())); err != nil {
 		t.Fatal(err)
 	}

@@ -1,8 +1,8 @@
 package scheduler
 
 import (
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/cost"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/base/cost"
 	"github.com/lampause/lampause/job"
 )
 

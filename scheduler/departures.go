@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // obstruct makes a member's disk hang, or fail with err. It works again when the returned

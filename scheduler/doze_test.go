@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/faketime"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // restFor is how long the Rest of a test cluster sleeps. Nothing but its context ends it sooner.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/base/wait"
 )
 
 // contacts remembers when this node last helped to confirm a leader: when a request of the leader arrived, or

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/api/apierror"
 )
 
 // fsm hands the committed entries to Step. raft calls Apply, Snapshot and

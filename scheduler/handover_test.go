@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // TestLeaderYields: leadership goes to the node without ranks as soon as no job is disturbed,

@@ -1,7 +1,7 @@
 package scheduler
 
 import (
-	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // A voter that lost its log has got the beginning of it again when the network breaks. That

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/base/statefile"
 )
 
 // snapshotRoom is the space reserved for the next snapshot, in bytes. A snapshot of a hundred nodes and jobs

@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/lampause/lampause/internal/trust"
+	"github.com/lampause/lampause/internal/api/trust"
 )
 
 // Port is the TCP port of raft on the address of a node.

@@ -13,12 +13,12 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/lampause/lampause/internal/check/faketime"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/faketime"
+	"github.com/lampause/lampause/test/tier"
 )
 
-// leaseLasts is what nodes have until their ranks stand still (lamd/nodeapi).
+// leaseLasts is what nodes have until their ranks stand still (lamd/peer/nodeapi).
 const leaseLasts = time.Second
 
 // TestLostLeaderIsReplacedInTime: before leases run out that the old leader granted last. A
@@ -112,7 +112,7 @@ func (l *ledger) add(to *[]entry, term uint64, at time.Time) {
 	*to = append(*to, entry{term, at})
 }
 
-// ask does what lamd/lead does at the beginning of a term.
+// ask does what lamd/leader/lead does at the beginning of a term.
 func (l *ledger) ask(ctx context.Context, n *memNet, m *member, term uint64) {
 	voters := m.Electors()
 	ages := make(chan time.Duration, len(voters))

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/bench"
-	"github.com/lampause/lampause/internal/mpilib"
+	"github.com/lampause/lampause/mpi/mpilib"
 )
 
 // The programs when none are named. Full are the paper's seven and IS, which take up to 20 seconds

@@ -13,8 +13,8 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/bench"
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/base/usertext"
 )
 
 // Version is the version of Result as a file. It rises when a field changes its meaning.

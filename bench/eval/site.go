@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/bench"
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/bench"
-	"github.com/lampause/lampause/internal/check/slurmtest"
+	"github.com/lampause/lampause/test/slurmtest"
 )
 
 // withSlurm is bench.Suite.WithSlurm: the Slurm in PATH if that answers, else the one of the tests.

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/treeload"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/treeload"
 	"github.com/lampause/lampause/membership/tree"
 	"github.com/lampause/lampause/scheduler"
 	"github.com/lampause/lampause/scheduler/conduct"
@@ -129,7 +129,7 @@ func size(v any) int {
 	return len(b)
 }
 
-// carryOut does what the conductor wants, as lamd/lead would.
+// carryOut does what the conductor wants, as lamd/leader/lead would.
 func (s *sim) carryOut(acts []conduct.Action) {
 	groups := map[string][]ask{}
 	for _, act := range acts {
@@ -212,7 +212,7 @@ func (s *sim) perform(q ask, then func(reply int)) {
 	q.first(work)
 }
 
-// answerBytes is about what lamd/relay adds to each answer.
+// answerBytes is about what lamd/peer/relay adds to each answer.
 const answerBytes = 50
 
 // trip is a message on its way through the tree.

@@ -10,13 +10,13 @@
 //   - the shape of the tree along which the leader asks (membership/tree);
 //   - the leader's table of evidence about other nodes (membership.Observer);
 //   - the sizes of requests, replies and entries of the log, which are encoded for that; how the
-//     requests to many nodes are packed (internal/treeload), and which nodes keep an epoch's record;
+//     requests to many nodes are packed (lamd/peer/treeload), and which nodes keep an epoch's record;
 //   - what a pod's PMI server asks for after a recovery (pmi.Step).
 //
 // Modelled, by Model: latency and bandwidth, which are assumptions; processor time for each message
 // and each byte of JSON; an entry of the log; what a node takes for each request; the way of the
 // requests for leases, five a second from each node, which compete with all that. Which requests
-// go through the tree is written again here after lamd/lead. The time that the real cores take
+// go through the tree is written again here after lamd/leader/lead. The time that the real cores take
 // is measured beside (Result.Cores), and is not part of the virtual time.
 //
 // Pairing is modelled at the measured costs of its real code, for a job in which each pod has as many

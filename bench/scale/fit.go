@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/bench"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
 )
 
 // part ties work of the model to the figure that shows it.

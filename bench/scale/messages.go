@@ -12,7 +12,7 @@ import (
 
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // messages measures what JSON over HTTP costs, as daemons speak it. Local clusters do not show that:

@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // PairingCost is what one end of a connection to another node costs its pod in a checkpoint, beyond its capture.
@@ -24,16 +24,16 @@ type PairingCost struct {
 // measurePairing runs the code of pods on two of them, with one byte in flight.
 func measurePairing() (c PairingCost, err error) {
 	const ends, rounds = 128, 200
-	var marks [2][]stream.Mark
+	var marks [2][]socket.Mark
 	for i := range ends {
-		m := stream.Mark{Rank: job.Rank(30000 + i), Cookie: 1 << 24, State: unix.BPF_TCP_ESTABLISHED, WriteSeq: 3e9, RcvNxt: 3e9, Promoted: true, Hosted: true, Room: 2 << 20}
+		m := socket.Mark{Rank: job.Rank(30000 + i), Cookie: 1 << 24, State: unix.BPF_TCP_ESTABLISHED, WriteSeq: 3e9, RcvNxt: 3e9, Promoted: true, Hosted: true, Room: 2 << 20}
 		m.Local, m.Remote = fmt.Sprint("10.128.16.101:", 40000+i), fmt.Sprint("10.128.16.102:", 1024+i)
 		marks[0] = append(marks[0], m)
 		m.Local, m.Remote = m.Remote, m.Local
 		marks[1] = append(marks[1], m)
 	}
 	marks[0][0].WriteSeq++
-	var pod *stream.Pairing
+	var pod *socket.Pairing
 	var text []byte
 	perEnd := func(work func()) float64 {
 		begun := cpuTime(unix.CLOCK_PROCESS_CPUTIME_ID)
@@ -43,16 +43,16 @@ func measurePairing() (c PairingCost, err error) {
 		return float64(cpuTime(unix.CLOCK_PROCESS_CPUTIME_ID)-begun) / (ends * rounds)
 	}
 	c.SumNS = perEnd(func() {
-		if pod, err = stream.NewPairing(marks[0]); err == nil {
+		if pod, err = socket.NewPairing(marks[0]); err == nil {
 			pod.Peers()
 		}
 	})
 	c.ExchangeNS = perEnd(func() {
 		var reply podapi.PairReply
-		packed, packErr := stream.EncodeMarks(marks[1])
+		packed, packErr := socket.EncodeMarks(marks[1])
 		text, err = json.Marshal(podapi.PairReply{Marks: packed})
 		err = errors.Join(packErr, err, json.Unmarshal(text, &reply))
-		theirs, unpackErr := stream.DecodeMarks(reply.Marks)
+		theirs, unpackErr := socket.DecodeMarks(reply.Marks)
 		err = errors.Join(err, unpackErr, pod.Accept(pod.Routes()[0], theirs))
 	})
 	c.Bytes = float64(len(text)) / ends

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 	"github.com/lampause/lampause/membership/tree"
-	"github.com/lampause/lampause/pmi"
+	"github.com/lampause/lampause/mpi/pmi"
 	"github.com/lampause/lampause/scheduler/conduct"
 )
 
@@ -75,7 +75,7 @@ func (s *sim) sendArrival(from *host, bytes int, then func()) {
 	})
 }
 
-// meet answers arrivals as lamd/lead does: for many, the data go through the tree first.
+// meet answers arrivals as lamd/leader/lead does: for many, the data go through the tree first.
 func (s *sim) meet(a conduct.BarrierAnswer) {
 	answer := func(bytes int) {
 		for _, t := range a.Tickets {

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 	"github.com/lampause/lampause/membership"
 	"github.com/lampause/lampause/scheduler"
 	"github.com/lampause/lampause/scheduler/conduct"
@@ -307,10 +307,10 @@ func (s *sim) carryLease(h *host) {
 	})
 }
 
-// silenceMax is how long lamd/lead lets a node ask for no lease before it has it examined.
+// silenceMax is how long lamd/leader/lead lets a node ask for no lease before it has it examined.
 const silenceMax = 4 * nodeapi.LeaseRenew
 
-// observe lets the table of evidence have its tick, and passes on what it finds, as lamd/member does.
+// observe lets the table of evidence have its tick, and passes on what it finds, as lamd/leader/member does.
 func (s *sim) observe() {
 	if lost := s.hosts[s.result.Lost]; lost != nil && s.now%nodeapi.LeaseRenew == 0 && s.now-s.heard[lost.id] > silenceMax {
 		s.observer.Report(s.now, membership.Evidence{Node: lost.id, Source: membership.SourcePod})

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/bench"
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/mpilib/mpich"
+	"github.com/lampause/lampause/mpi/mpilib"
+	"github.com/lampause/lampause/mpi/mpilib/mpich"
 )
 
 // prepare builds or finds the program, and finds its launcher.

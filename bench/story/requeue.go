@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/bench"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/base/wait"
 )
 
 // requeued runs the program under its own launcher until it has ended by itself, and keeps

@@ -13,8 +13,8 @@ import (
 	"os"
 
 	"github.com/lampause/lampause/bench"
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/base/usertext"
 )
 
 // Story is what happened. Times are in seconds; moments count from the start of a lane.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // held returns the options for testdata/held.c, and the directory of temporary files.

@@ -14,7 +14,7 @@ import (
 	"github.com/lampause/lampause/batch"
 	"github.com/lampause/lampause/cmd/lam/internal/cli"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/lamdmain"
+	"github.com/lampause/lampause/lamd/lamdmain"
 )
 
 func main() { os.Exit(run()) }

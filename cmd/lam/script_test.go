@@ -14,9 +14,9 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/mpilib/mpich"
+	"github.com/lampause/lampause/mpi/mpilib/mpich"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // otherUID is the ordinary user that the scripts are run as when the tests

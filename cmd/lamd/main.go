@@ -11,7 +11,7 @@ import (
 	"os"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/lamdmain"
+	"github.com/lampause/lampause/lamd/lamdmain"
 )
 
 func main() {

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/host/version"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/base/version"
 	"github.com/lampause/lampause/mpirun"
 )
 

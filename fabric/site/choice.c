@@ -8,7 +8,7 @@
 
 #include "protocol/frame.h"
 
-// A thread of this name sees the real addresses of its host; see internal/view/addresses.
+// A thread of this name sees the real addresses of its host; see intercept/view/addresses.
 #define HOST_VIEW "lampause-host"
 
 // names_provider reports whether a list such as "tcp,net" has the core provider of an offer.

@@ -30,7 +30,7 @@
 // # Threads
 //
 // All ptrace calls of one tracee must come from the OS thread that attached to
-// it (ptrace(2)): use internal/proc.Tracer. Memory, pagemap, pidfd and wait
+// it (ptrace(2)): use process/ptrace.Tracer. Memory, pagemap, pidfd and wait
 // calls may come from any thread. Sys itself is immutable and safe for
 // concurrent use; a Hook must be so too.
 //

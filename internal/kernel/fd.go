@@ -54,7 +54,7 @@ func hasEnded(dir int) bool {
 // closes it.
 //
 // Expected errors: *Error with EBADF (no such descriptor there), EPERM; ENOSYS without the feature Pidfd, where
-// proc.Dup works. Source: pidfd_getfd(2), Linux 5.6.
+// ptrace.Dup works. Source: pidfd_getfd(2), Linux 5.6.
 func (s *Sys) PidfdGetfd(pidfd, pid, fd int) (int, error) {
 	return s.getFD("pidfd_getfd", pid, func() (int, error) {
 		if !Pidfd.Available() {

@@ -9,7 +9,7 @@ import (
 )
 
 // This file and its neighbours tcp.go and sock_unsafe.go are the calls on
-// sockets that internal/stream is made of. The descriptors are ours, most of
+// sockets that process/socket is made of. The descriptors are ours, most of
 // them duplicates of a rank's (PidfdGetfd); pid in errors is therefore 0 and
 // the caller names the connection. All calls are safe from any goroutine.
 

@@ -3,7 +3,7 @@ package kernel
 import (
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/progress"
+	"github.com/lampause/lampause/internal/base/progress"
 )
 
 // Hook is asked before a kernel call named op about process or thread pid. A

@@ -15,10 +15,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // The memory of testdata/anycall.c: a page with words from the input, and one with names. Nothing follows it.

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/intercept"
+	"github.com/lampause/lampause/intercept"
 )
 
 // FuzzPassedDescriptors: the descriptors are found whatever precedes or follows them, if the kernel would.

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // turns is how often each figure is measured.

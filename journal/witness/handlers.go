@@ -7,15 +7,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/fileid"
-	"github.com/lampause/lampause/internal/intercept"
+	"github.com/lampause/lampause/intercept"
+	"github.com/lampause/lampause/intercept/netcall"
+	"github.com/lampause/lampause/intercept/view/addresses"
+	"github.com/lampause/lampause/intercept/view/dumpable"
+	"github.com/lampause/lampause/intercept/view/exec"
+	"github.com/lampause/lampause/intercept/view/ids"
+	"github.com/lampause/lampause/internal/files/fileid"
+	"github.com/lampause/lampause/internal/files/unmapped"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/netcall"
-	"github.com/lampause/lampause/internal/unmapped"
-	"github.com/lampause/lampause/internal/view/addresses"
-	"github.com/lampause/lampause/internal/view/dumpable"
-	"github.com/lampause/lampause/internal/view/exec"
-	"github.com/lampause/lampause/internal/view/ids"
 )
 
 // ShareNetwork has the socket calls of the processes sent to the supervisor; only accept(2) for the zero pod, which has a

@@ -3,9 +3,9 @@ package witness_test
 import (
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestInterruptibleCalls: the same promises hold where signals interrupt calls that a worker has

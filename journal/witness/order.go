@@ -3,9 +3,9 @@ package witness
 import (
 	"fmt"
 
-	"github.com/lampause/lampause/internal/fileid"
+	"github.com/lampause/lampause/internal/files/fileid"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/internal/kernel/sockhistory"
-	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
 

@@ -3,7 +3,7 @@ package witness
 import (
 	"sync"
 
-	"github.com/lampause/lampause/internal/intercept"
+	"github.com/lampause/lampause/intercept"
 	"github.com/lampause/lampause/journal/internal/call"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/faketime"
-	"github.com/lampause/lampause/internal/progress"
+	"github.com/lampause/lampause/internal/base/progress"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // slowInit works on an order until some time, and then hangs.

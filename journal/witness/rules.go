@@ -6,9 +6,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/intercept"
+	"github.com/lampause/lampause/intercept"
 	"github.com/lampause/lampause/internal/kernel/arch"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // announced lists the calls that change files, or begin to, whatever their arguments are.
@@ -66,7 +66,7 @@ func (h fileHandler) Rules() []intercept.Rule {
 		// sendmsg may pass a descriptor. Libraries that send messages with it suppress SIGPIPE.
 		on(unix.SYS_SENDMSG, lacks(2, unix.MSG_NOSIGNAL)),
 		// Landlock changes no file, but what the caller may do to them.
-		on(unix.SYS_LANDLOCK_RESTRICT_SELF, intercept.IsNot(2, proc.LandlockTrial)),
+		on(unix.SYS_LANDLOCK_RESTRICT_SELF, intercept.IsNot(2, ptrace.LandlockTrial)),
 		// Other jobs must know of the directories and lock files that this one needs.
 		on(unix.SYS_CHDIR), on(unix.SYS_FLOCK, lacks(1, unix.LOCK_UN)),
 		on(unix.SYS_PIDFD_GETFD)) // another process may watch other numbers

@@ -5,7 +5,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/lampause/lampause/internal/scratchdir"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/journal"
 )
 

@@ -10,10 +10,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // TestSignalsWithoutRestart: a program whose handlers lack SA_RESTART behaves as without a witness.
@@ -58,7 +58,7 @@ func TestSignalsAcrossFreezes(t *testing.T) {
 		}
 		return st.Size()
 	}
-	tracer := proc.NewTracer(nil)
+	tracer := ptrace.NewTracer(nil)
 	defer func() { _ = tracer.Close() }()
 	for i := range 40 {
 		for before := size(); size() == before; time.Sleep(time.Millisecond) {
@@ -97,7 +97,7 @@ func TestFreezeThatTimesOut(t *testing.T) {
 	for unix.Access(stuck, unix.F_OK) != nil && ctx.Err() == nil {
 		time.Sleep(time.Millisecond)
 	}
-	tracer := proc.NewTracer(nil)
+	tracer := ptrace.NewTracer(nil)
 	defer func() { _ = tracer.Close() }()
 	brief, stop := context.WithTimeout(ctx, 200*time.Millisecond)
 	defer stop()

@@ -15,12 +15,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // TestOnce: no call is made twice, whatever signals come, and processes that are killed in the
@@ -124,7 +124,7 @@ func (p *pod) awaitStop(all []pid1.Process) {
 			if err != nil || st.State == 'Z' || time.Now().After(deadline) {
 				p.t.Fatalf("%+v does not stop: %+v %v", x, st, err)
 			}
-			if proc.GroupStopped(x.Outer) {
+			if ptrace.GroupStopped(x.Outer) {
 				break
 			}
 		}

@@ -10,13 +10,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestInterceptedByPtrace: the same promises hold without a listener.
@@ -72,16 +72,16 @@ func TestOwnFilterWithoutCount(t *testing.T) {
 	for _, seen := range []bool{false, true} {
 		p := newPod(t, t.TempDir(), seen)
 		x := p.start(prog, "filter")
-		for unix.Access(filepath.Join(p.dir, "ready"), unix.F_OK) != nil && !proc.Ended(x.Outer) {
+		for unix.Access(filepath.Join(p.dir, "ready"), unix.F_OK) != nil && !ptrace.Ended(x.Outer) {
 			time.Sleep(time.Millisecond)
 		}
 		all, err := procfs.Tree(x.Outer)
 		if err != nil || len(all) != 2 {
 			t.Fatalf("%v, %v", all, err)
 		}
-		tracer := proc.NewTracer(nil)
+		tracer := ptrace.NewTracer(nil)
 		for _, pid := range all {
-			if _, err := tracer.Freeze(t.Context(), pid); !errors.Is(err, proc.ErrUnsupported) || !strings.Contains(err.Error(), "seccomp filter") {
+			if _, err := tracer.Freeze(t.Context(), pid); !errors.Is(err, ptrace.ErrUnsupported) || !strings.Contains(err.Error(), "seccomp filter") {
 				t.Errorf("freeze: %v", err)
 			}
 		}
@@ -100,7 +100,7 @@ func TestInitIsKilledAmidCalls(t *testing.T) {
 	prog := progtest.Build(t, "testdata/traced.c")
 	p := newPod(t, t.TempDir(), true)
 	x := p.start(prog, "late")
-	for unix.Access(filepath.Join(p.dir, "ready"), unix.F_OK) != nil && !proc.Ended(x.Outer) {
+	for unix.Access(filepath.Join(p.dir, "ready"), unix.F_OK) != nil && !ptrace.Ended(x.Outer) {
 		time.Sleep(time.Millisecond)
 	}
 	all, err := procfs.Tree(x.Outer)

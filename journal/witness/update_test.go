@@ -9,12 +9,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // records is how often a round of update.c calls write for each file, and pwrite.

@@ -11,12 +11,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/intercept"
-	"github.com/lampause/lampause/internal/progress"
-	"github.com/lampause/lampause/internal/scratchdir"
-	"github.com/lampause/lampause/internal/unmapped"
-	"github.com/lampause/lampause/internal/view/stat"
+	"github.com/lampause/lampause/intercept"
+	"github.com/lampause/lampause/intercept/view/stat"
+	"github.com/lampause/lampause/internal/base/progress"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/files/scratchdir"
+	"github.com/lampause/lampause/internal/files/unmapped"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )

@@ -13,12 +13,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/engine/sandbox"
-	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 const initWord = "serve-as-init"

@@ -14,10 +14,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/intercept"
+	"github.com/lampause/lampause/intercept"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/journal"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Writers converts descriptors for a journal. The processes' /proc is at procDir.
@@ -138,7 +138,7 @@ func descriptors(procDir string, among func(fd int) bool) (out []descriptor, fai
 	for _, pid := range pids {
 		dir := fmt.Sprintf("%s/%d/fd", procDir, pid)
 		fds, err := procfs.Numbered(dir)
-		if err != nil && !proc.Ended(pid) { // whose table belongs to root
+		if err != nil && !ptrace.Ended(pid) { // whose table belongs to root
 			fails(err)
 		}
 		for _, fd := range slices.DeleteFunc(fds, func(fd int) bool { return !among(fd) }) {

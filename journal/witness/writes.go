@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/intercept"
+	"github.com/lampause/lampause/intercept"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/kernel/procfs"

@@ -9,13 +9,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 const (
@@ -82,7 +82,7 @@ func (p *pod) stopped(argv ...string) pid1.Process {
 	p.t.Helper()
 	x := p.start(argv...)
 	for begin := time.Now(); time.Since(begin) < time.Minute; time.Sleep(time.Millisecond) {
-		if _, err := procfs.ReadStat(x.Outer); err != nil || proc.GroupStopped(x.Outer) {
+		if _, err := procfs.ReadStat(x.Outer); err != nil || ptrace.GroupStopped(x.Outer) {
 			return x
 		}
 	}

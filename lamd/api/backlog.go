@@ -5,10 +5,10 @@ import (
 	"errors"
 	"net/http"
 
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // acknowledge passes a reader's acknowledgements on to the pods that they concern.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
 	"github.com/lampause/lampause/scheduler"

@@ -1,4 +1,4 @@
-// Package api serves lam and mpirun, in the protocol of internal/control. On every node a
+// Package api serves lam and mpirun, in the protocol of internal/api/control. On every node a
 // Proxy takes their requests from the unix socket and passes them to the node that leads,
 // where an API answers them: it reads the replicated state, proposes commands to the log,
 // passes verbs to the conductor, and streams the output of a job's pods.

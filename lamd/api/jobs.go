@@ -12,12 +12,12 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/meter"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 	"github.com/lampause/lampause/scheduler"
 	"github.com/lampause/lampause/scheduler/conduct"
 )

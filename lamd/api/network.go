@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"net/netip"
 
-	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/internal/netprobe"
+	"github.com/lampause/lampause/lamd/peer/netprobe"
 	"github.com/lampause/lampause/scheduler"
 )
 

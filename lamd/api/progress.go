@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )

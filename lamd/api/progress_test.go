@@ -6,8 +6,8 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )

@@ -3,7 +3,7 @@ package api
 import (
 	"fmt"
 
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )

@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/internal/keylock"
 	"github.com/lampause/lampause/scheduler"

@@ -4,9 +4,9 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/config"
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/config"
+	"github.com/lampause/lampause/internal/api/control"
 )
 
 // groupKey is the setting that names the group of those who may start urgent jobs.

@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/sitetest"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/sitetest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // urgent_group may be a group that only the site's name service knows.

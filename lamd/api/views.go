@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )

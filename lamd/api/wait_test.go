@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // The end of a job is told once its journals are gone, and not for ever later. One whose

@@ -18,8 +18,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/lamd/nodelink"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // pod is a thread in a network namespace of its own.

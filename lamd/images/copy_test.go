@@ -15,7 +15,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // testNode is a node with a store of its own. Its peers are set later.

@@ -14,7 +14,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // writeSeries stores epochs 3 and 4 of pod 0 of job 7; 4 shares most with 3.

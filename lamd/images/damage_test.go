@@ -11,7 +11,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // damage changes the stored image of pod 0 of job 7 at epoch 3.

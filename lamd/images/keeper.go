@@ -24,10 +24,10 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/internal/keylock"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // Peers asks other nodes.

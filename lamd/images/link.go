@@ -11,7 +11,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // OpenCommon is Open for a node whose store is beside those of the other nodes, in the directory common on a shared

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // commonNode is testNode with its store in the directory common.

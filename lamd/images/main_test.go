@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/lampause/lampause/lamd/leftover"
+	"github.com/lampause/lampause/lamd/internal/leftover"
 )
 
 // TestMain is the process of a job's owner, too.

@@ -16,13 +16,13 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/check/faketime"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/lamd/lamdtest"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 	"github.com/lampause/lampause/scheduler"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // stored is a leader that has stored epoch 3.

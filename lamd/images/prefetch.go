@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/meter"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/base/meter"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // Prefetch receives the pages of an image while another node writes them, so that the Copy that follows has

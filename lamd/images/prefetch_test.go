@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // sending is an answer that tells when its body begins.

@@ -14,13 +14,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 	"github.com/lampause/lampause/scheduler"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // smallDisk returns a file system of 4 MB, whose reserve is 205 kB, and a function that leaves so much of it free.

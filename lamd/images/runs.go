@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/base/statefile"
 	"github.com/lampause/lampause/job"
 )
 

@@ -11,10 +11,10 @@ import (
 	"strconv"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/leftover"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/internal/leftover"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // Seal writes the COMMITTED record of an epoch.

@@ -18,7 +18,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 	"github.com/lampause/lampause/scheduler"
 )
 

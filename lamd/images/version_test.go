@@ -5,10 +5,10 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 func TestRunsVersions(t *testing.T) {

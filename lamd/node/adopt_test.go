@@ -11,11 +11,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // restarted returns the manager of the next daemon of a node.

@@ -12,13 +12,13 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/meter"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/meter"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/lull"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/internal/idle"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // agent reports from this node's pods to the leader and renews their leases.
@@ -29,8 +29,8 @@ type agent struct {
 	leader *nodeapi.Leader
 	stuck  func() bool  // as in Config
 	board  *meter.Board // likewise
-	lull   *lull.Lull
-	led    *lull.Lull
+	lull   *idle.Lull
+	led    *idle.Lull
 	log    zerolog.Logger
 	soon   chan struct{} // capacity 1: a new pod needs its lease
 	term   atomic.Uint64 // of the leader that answered the newest request for leases

@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/idle"
 	"github.com/lampause/lampause/lamd/lamdtest"
-	"github.com/lampause/lampause/lamd/lull"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // fakeLeader is what a leader answers to daemons.
@@ -299,7 +299,7 @@ func TestRestEndsWithoutAnAnswer(t *testing.T) {
 		return nodeapi.LeaseGrant{Lull: true}, nil
 	})
 	a := testAgent(t, m, &fakeLeader{})
-	a.leader.Peers, a.lull, a.led = lamdtest.Peers(t, lamdtest.Nodes{"n2": mux}), &lull.Lull{}, &lull.Lull{}
+	a.leader.Peers, a.lull, a.led = lamdtest.Peers(t, lamdtest.Nodes{"n2": mux}), &idle.Lull{}, &idle.Lull{}
 	ctx := lamdtest.Context(t)
 	for what, end := range map[string]func(){
 		"a new pod": a.renewSoon,
@@ -312,7 +312,7 @@ func TestRestEndsWithoutAnAnswer(t *testing.T) {
 				t.Errorf("before %s: asks every %v, with a pod %v; want %v", what, a.interval(0), a.interval(1), want)
 			}
 		}
-		for _, l := range []*lull.Lull{a.lull, a.led} {
+		for _, l := range []*idle.Lull{a.lull, a.led} {
 			short, cancel := context.WithTimeout(ctx, nodeapi.RetryPause)
 			if l.Outlast(short); short.Err() == nil {
 				t.Error("no lull")

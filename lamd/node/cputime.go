@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lampause/lampause/internal/cost"
+	"github.com/lampause/lampause/internal/base/cost"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )

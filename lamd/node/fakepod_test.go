@@ -15,13 +15,13 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/meter"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // fakePod is a supervisor: it serves podapi on its socket, and a process of its
@@ -127,7 +127,7 @@ func (f *fakePod) die() {
 }
 
 // alive reports whether the pod's process runs: one that nobody has reaped yet does not.
-func (f *fakePod) alive() bool { return !proc.Ended(f.proc.Process.Pid) }
+func (f *fakePod) alive() bool { return !ptrace.Ended(f.proc.Process.Pid) }
 
 func (f *fakePod) routes() http.Handler {
 	mux := http.NewServeMux()

@@ -19,11 +19,11 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/internal/idle"
 	"github.com/lampause/lampause/lamd/internal/keylock"
-	"github.com/lampause/lampause/lamd/lull"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // Config is what a Node needs.
@@ -36,8 +36,8 @@ type Config struct {
 	Leader *nodeapi.Leader
 	Orphan time.Duration // how long pods without a lease wait for one; 0 = lease.Orphan
 	Stuck  func() bool   // the node's log cannot be written; nil: never
-	Lull   *lull.Lull    // set after every request for leases: the cluster has no job
-	Led    *lull.Lull    // likewise: that, or this node's leases were renewed
+	Lull   *idle.Lull    // set after every request for leases: the cluster has no job
+	Led    *idle.Lull    // likewise: that, or this node's leases were renewed
 
 	Board     *meter.Board // progress of the daemon's own work, for the leader; may be nil
 	Unsettled *Unsettled   // of all lives of the node; nil: nobody asks

@@ -8,9 +8,9 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // met records what a supervisor reports of its pod, limited to processes of the job's
@@ -54,7 +54,7 @@ func (p *localPod) disconnect(log zerolog.Logger) {
 		return
 	}
 	// Without root, lamd may not; the supervisor always may.
-	if err := stream.New(kernel.New(nil), int(p.net.Fd()), log).Forget(); err != nil && !errors.Is(err, unix.EPERM) {
+	if err := socket.New(kernel.New(nil), int(p.net.Fd()), log).Forget(); err != nil && !errors.Is(err, unix.EPERM) {
 		log.Warn().Err(err).Uint64("job", uint64(p.id.Job)).Msg("connections of an ended pod live on for a while")
 	}
 	_ = p.net.Close() // read only

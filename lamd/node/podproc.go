@@ -8,10 +8,10 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/wait"
 )
 
 // process is a process of a pod. Its start time distinguishes it from a later process that

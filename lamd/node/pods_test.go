@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/lamd/lamdtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 func TestPodStarts(t *testing.T) {

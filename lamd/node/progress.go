@@ -12,10 +12,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/meter"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/meter"
+	"github.com/lampause/lampause/internal/base/wait"
 )
 
 // readingsMax bounds the answer to a renewal, in bytes: the job's owner controls the supervisor.

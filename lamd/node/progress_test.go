@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/meter"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/lamd/lamdtest"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // A supervisor that answers every renewal late is busy, not deaf, and its progress arrives.

@@ -11,9 +11,9 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // A pod on standby (podapi.PodSpec.Standby) is kept apart from the others: it is in no roll call of pods, gets

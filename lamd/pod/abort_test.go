@@ -8,11 +8,11 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/mpi"
 	"github.com/lampause/lampause/lamd/pod/record"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // A host that reboots resets its connections, and their ranks may abort between the leader's request and the freeze.

@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // Programs that talk to nobody are protected like all others: an MPI program of

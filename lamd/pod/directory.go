@@ -10,14 +10,14 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/fabriccheck"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/fabric"
 	"github.com/lampause/lampause/lamd/pod/hostnet"
 	"github.com/lampause/lampause/lamd/pod/internal/directory"
+	"github.com/lampause/lampause/mpi/fabriccheck"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // directoryPod is what the directory for --fabric ofi knows of its pod.

@@ -10,7 +10,7 @@
 //
 // The supervisor does not depend on lamd: it is a session of its own, its
 // parent is gone when it starts to work, and lamd finds it again by its socket
-// DIR/pod.sock (internal/podapi). It is the tracer of the ranks (only during
+// DIR/pod.sock (internal/api/podapi). It is the tracer of the ranks (only during
 // an operation), their PMI server, the collector of their output, the keeper
 // of the pod's lease. If the supervisor dies, pod-init dies, and the kernel
 // kills every process of the pid namespace with it.
@@ -27,7 +27,7 @@
 // # Parts
 //
 // The supervisor wires the parts together. Each part is a package that imports neither the
-// supervisor nor another part (internal/check/policy): its dependencies are passed in, and its tests build
+// supervisor nor another part (test/policy): its dependencies are passed in, and its tests build
 // it alone.
 //
 //	phase     which op of the leader may run now, and for how long
@@ -39,7 +39,6 @@
 //	mpi       what is known of the ranks' MPI library
 //	lease     whether the ranks may compute
 //	record    what is reported of the ranks: events, exits
-//	consent   programs that take part in their checkpoints
 //	fabric    the socket for the provider of --fabric
 //
 // This package has the start of a supervisor (start.go, main.go), what each op does to the parts

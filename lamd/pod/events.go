@@ -7,12 +7,12 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/engine/callbacks"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/kernel/devices"
-	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
-	"github.com/lampause/lampause/lamd/pod/consent"
 	"github.com/lampause/lampause/lamd/pod/files"
 	"github.com/lampause/lampause/lamd/pod/launch"
 	"github.com/lampause/lampause/lamd/pod/lease"
@@ -142,14 +142,14 @@ func (s *supervisor) applyLease(ctx context.Context, a lease.Action) error {
 }
 
 // takingPart returns the configuration for programs that take part in their checkpoints.
-func (s *supervisor) takingPart() consent.Config {
+func (s *supervisor) takingPart() callbacks.Config {
 	tell := func(kind string) func(string) {
 		return func(text string) {
 			s.log.Warn().Str("kind", kind).Msg(text)
 			s.events.Add(podapi.Event{Kind: kind, Text: text})
 		}
 	}
-	return consent.Config{
+	return callbacks.Config{
 		Processes: s.owners,
 		Here:      func() { s.events.Add(podapi.Event{Kind: record.TakesPart}) },
 		Waits:     tell(record.Waits), Failed: tell(record.Objects), Asked: s.askCheckpoint, Suffix: s.suffix, Log: s.log,

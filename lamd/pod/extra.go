@@ -6,11 +6,11 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/cpus"
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/kernel/cpus"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/stdio"
 )

@@ -5,13 +5,13 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/engine/callbacks"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/pod/consent"
 	"github.com/lampause/lampause/lamd/pod/launch"
 	"github.com/lampause/lampause/lamd/pod/mpi"
 	"github.com/lampause/lampause/lamd/pod/record"
 	"github.com/lampause/lampause/lamd/pod/stdio"
-	"github.com/lampause/lampause/pmi"
+	"github.com/lampause/lampause/mpi/pmi"
 )
 
 // An epoch that is taken just after the end of a rank, which is not on record yet,
@@ -28,7 +28,7 @@ func TestEpochAtTheEndOfARank(t *testing.T) {
 	}
 	procs := launch.New(launch.Config{Spec: &job.Spec{Ranks: 1}, Local: []job.Rank{0}})
 	procs.PutBack([]job.Exit{{Rank: 0}})
-	s := &supervisor{stdio: streams, mpi: &mpi.Library{Server: server}, exits: record.NewExits(""), procs: procs, consent: &consent.Programs{}}
+	s := &supervisor{stdio: streams, mpi: &mpi.Library{Server: server}, exits: record.NewExits(""), procs: procs, consent: &callbacks.Programs{}}
 	x, err := s.capture(1)
 	if err != nil {
 		t.Fatal(err)

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/rankenv"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/fabric"
 	"github.com/lampause/lampause/lamd/pod/mpi"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // listenFabric makes the socket for the provider, if the job has one.
@@ -60,7 +60,7 @@ func (s *supervisor) watchFabric(ctx context.Context) error {
 	return nil
 }
 
-// closeWires has the provider close its wires outside of a checkpoint; consent.Continue reopens them. A scan needs
+// closeWires has the provider close its wires outside of a checkpoint; callbacks.Continue reopens them. A scan needs
 // that: writes of a device are tracked only on pages that are pinned after it. Peers connect again by themselves.
 //
 // Expected errors: those of prepare.

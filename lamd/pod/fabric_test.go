@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/host/companion"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/record"
+	"github.com/lampause/lampause/mpi/companion"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // Ranks keep their provider over an upgrade, and it hears of every recovery, as do the program's own callbacks.

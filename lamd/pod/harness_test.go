@@ -20,12 +20,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/lamd/pod/record"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // harness is the least that pods need of lamd: links, and a broker of barriers.

@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/lamd/pod/lease"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // procState is the state letter of a process, 0 when it is gone.

@@ -7,24 +7,24 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/internal/lifeline"
+	"github.com/lampause/lampause/lamd/peer/liveness"
 	"github.com/lampause/lampause/lamd/pod/launch"
 )
 
 // newLifelines returns the lifelines of a pod. Only a hostLink connects them.
-func newLifelines(pod job.PodIndex, link podLink, holds func() *launch.Holds, log zerolog.Logger) *lifeline.Set {
+func newLifelines(pod job.PodIndex, link podLink, holds func() *launch.Holds, log zerolog.Logger) *liveness.Set {
 	stop := func() {
 		if err := holds().Take(context.Background(), launch.ByPeer); err != nil && !errors.Is(err, launch.ErrGone) {
 			log.Warn().Err(err).Msg("ranks got no signal after the end of another pod")
 		}
 	}
-	return lifeline.New(lifeline.Config{Pod: pod, Join: link.Join, Log: log, Stop: stop, Continue: func() { holds().Drop(launch.ByPeer) }})
+	return liveness.New(liveness.Config{Pod: pod, Join: link.Join, Log: log, Stop: stop, Continue: func() { holds().Drop(launch.ByPeer) }})
 }
 
 // hostLink is a link in the hosts' network, whose lifelines follow its address book.
 type hostLink struct {
 	podLink
-	lifelines *lifeline.Set
+	lifelines *liveness.Set
 	rebuilt   bool // the other pods learn of this one only when it is restored
 }
 

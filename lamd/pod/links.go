@@ -8,24 +8,24 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/kernel/netnames"
 	"github.com/lampause/lampause/internal/kernel/sockhistory"
-	"github.com/lampause/lampause/internal/netnames"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/remote"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
-	"github.com/lampause/lampause/lamd/frames"
+	"github.com/lampause/lampause/lamd/peer/frames"
 	"github.com/lampause/lampause/lamd/pod/hostnet"
 	"github.com/lampause/lampause/lamd/pod/launch"
 	"github.com/lampause/lampause/lamd/pod/mpi"
 	"github.com/lampause/lampause/lamd/pod/network"
 	"github.com/lampause/lampause/lamd/pod/record"
+	"github.com/lampause/lampause/mpi/remote"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // podLink connects a pod to the others: a network.Link, or a hostnet.Network. The former describes the methods.
 type podLink interface {
-	stream.Hosts
+	socket.Hosts
 	Assume(self job.PodAddress, book []job.PodAddress)
 	Connect(name string) error
 	Cut() error
@@ -38,7 +38,7 @@ type podLink interface {
 // acceptServer is the hostnet.Server of a pod with a network namespace, and else zero.
 type acceptServer struct {
 	calls  *os.File
-	queues *stream.Queues
+	queues *socket.Queues
 	run    func(context.Context) error
 }
 
@@ -99,12 +99,12 @@ func sharedNetwork(s *supervisor) launch.SharedNetwork {
 }
 
 // hostedStreams returns engine.Config.Hosted.
-func hostedStreams(s *supervisor) func(*stream.Streams) (*stream.Streams, error) {
+func hostedStreams(s *supervisor) func(*socket.Streams) (*socket.Streams, error) {
 	if s.onHost == nil {
 		return nil
 	}
 	processes := func() []int { return slices.Collect(maps.Keys(s.procs.Everybody())) }
-	return func(plain *stream.Streams) (*stream.Streams, error) {
+	return func(plain *socket.Streams) (*socket.Streams, error) {
 		pod, _ := s.onHost.ForInit()
 		streams, table, err := plain.OnHost(pod.Self, s.onHost, processes, mpi.LoadedBy)
 		if err != nil {

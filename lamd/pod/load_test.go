@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // awaitLoaded waits until a pod that loads has executed the program of its rank.

@@ -10,13 +10,13 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/engine/trial"
+	"github.com/lampause/lampause/engine/trial"
+	"github.com/lampause/lampause/internal/files/unmapped"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
-	"github.com/lampause/lampause/internal/unmapped"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/gate"
+	"github.com/lampause/lampause/lamd/peer/frames"
 	"github.com/lampause/lampause/lamd/pod/launch"
 )
 

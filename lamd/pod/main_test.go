@@ -16,11 +16,11 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/engine/trial"
-	"github.com/lampause/lampause/lamd/frames"
+	"github.com/lampause/lampause/engine/trial"
 	"github.com/lampause/lampause/lamd/gate"
+	"github.com/lampause/lampause/lamd/peer/frames"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // insideEnv marks a test process that is pid 1 of a test cluster.

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestGrowsBeforeWrite: a rank in a control group grows to three quarters of the limit while a copy of it

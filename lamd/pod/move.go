@@ -13,13 +13,13 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/meter"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/progress"
-	"github.com/lampause/lampause/internal/state/bulk"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/meter"
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/launch"
+	"github.com/lampause/lampause/process/anonmem"
 )
 
 // surveyMax is how long a survey of running ranks may make no progress.
@@ -31,15 +31,15 @@ func (s *supervisor) postOutline(w http.ResponseWriter, r *http.Request) {
 	if !decode(w, r, &q) || s.stale(w, q.Header) {
 		return
 	}
-	var o *bulk.Outline
+	var o *anonmem.Outline
 	var err error
 	if q.Epoch != 0 {
-		o, err = s.engine.Outline(q.Epoch, bulk.Version(q.Base))
+		o, err = s.engine.Outline(q.Epoch, anonmem.Version(q.Base))
 	} else {
 		ctx, cancel := progress.WithTimeout(r.Context(), surveyMax)
 		defer cancel()
 		err = s.phases.Idle(ctx, func(ctx context.Context) (err error) {
-			o, err = s.survey(ctx, bulk.Version(q.Base))
+			o, err = s.survey(ctx, anonmem.Version(q.Base))
 			return err
 		})
 	}
@@ -55,7 +55,7 @@ func (s *supervisor) postOutline(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (s *supervisor) survey(ctx context.Context, base bulk.Version) (*bulk.Outline, error) {
+func (s *supervisor) survey(ctx context.Context, base anonmem.Version) (*anonmem.Outline, error) {
 	if err := s.closeWires(ctx); err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (s *supervisor) survey(ctx context.Context, base bulk.Version) (*bulk.Outli
 
 // postPages sends pages of the last outline. A failure cuts the stream short.
 func (s *supervisor) postPages(w http.ResponseWriter, r *http.Request) {
-	var want bulk.Want
+	var want anonmem.Want
 	if !decode(w, r, &want) {
 		return
 	}
@@ -204,7 +204,7 @@ func (s *supervisor) answerStandby(w http.ResponseWriter, r *http.Request, faile
 }
 
 func (s *supervisor) postAdvance(w http.ResponseWriter, r *http.Request) {
-	var o bulk.Outline
+	var o anonmem.Outline
 	if !decode(w, r, &o) {
 		return
 	}
@@ -238,7 +238,7 @@ func (c impatient) Read(b []byte) (int, error) {
 }
 
 func (s *supervisor) postStore(w http.ResponseWriter, r *http.Request) {
-	var want bulk.Want
+	var want anonmem.Want
 	if !decode(w, r, &want) {
 		return
 	}

@@ -8,13 +8,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lampause/lampause/engine/checkpoint"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/checkpoint"
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/meter"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/lamd/pod/files"
@@ -22,6 +20,8 @@ import (
 	"github.com/lampause/lampause/lamd/pod/record"
 	"github.com/lampause/lampause/lamd/pod/stdio"
 	"github.com/lampause/lampause/pause"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/process/socket"
 	"github.com/lampause/lampause/process/wishes"
 )
 
@@ -237,8 +237,8 @@ func (s *supervisor) resume(ctx context.Context, q podapi.PhaseRequest) (podapi.
 		s.goOn()
 	case err == nil:
 		s.goOn()
-	case errors.Is(err, stream.ErrTorn):
-		s.events.Add(podapi.Event{Kind: record.Torn, Text: stream.ErrTorn.Error()})
+	case errors.Is(err, socket.ErrTorn):
+		s.events.Add(podapi.Event{Kind: record.Torn, Text: socket.ErrTorn.Error()})
 	}
 	return r, err
 }
@@ -331,7 +331,7 @@ func (s *supervisor) stop(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 		return podapi.PhaseReply{}, launch.ErrUnleased
 	}
 	var r podapi.PhaseReply
-	err := s.procs.Holds.FreezeHeld(ctx, func() (_ []*proc.Frozen, err error) {
+	err := s.procs.Holds.FreezeHeld(ctx, func() (_ []*ptrace.Frozen, err error) {
 		if r, err = s.engine.Stop(ctx); err != nil {
 			return nil, err
 		}

@@ -13,13 +13,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/progress"
-	"github.com/lampause/lampause/internal/stream"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/progress"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/engine"
+	"github.com/lampause/lampause/process/socket"
 )
 
 const (
@@ -36,12 +36,12 @@ type pairer struct {
 }
 
 type pairAttempt struct {
-	*stream.Pairing
+	*socket.Pairing
 	header podapi.Header
 }
 
 // find returns the pairing of a checkpoint, or nil.
-func (p *pairer) find(h podapi.Header) *stream.Pairing {
+func (p *pairer) find(h podapi.Header) *socket.Pairing {
 	if a := p.current.Load(); a != nil && a.header == h {
 		return a.Pairing
 	}
@@ -95,14 +95,14 @@ func podsAt(book []job.PodAddress, addr netip.Addr) []job.PodAddress {
 }
 
 // pairRoute asks pods until one has the other ends of a route.
-func (p *pairer) pairRoute(ctx context.Context, h podapi.Header, pairing *stream.Pairing, route stream.Route, pods []job.PodAddress) error {
+func (p *pairer) pairRoute(ctx context.Context, h podapi.Header, pairing *socket.Pairing, route socket.Route, pods []job.PodAddress) error {
 	q := podapi.PairRequest{Header: h, From: p.self, Local: route.Local, Remote: route.Remote, Sum: pairing.Sum(route)}
-	var theirs []stream.Mark
+	var theirs []socket.Mark
 	for i := 0; i < len(pods) && len(theirs) == 0; i++ {
 		q.To, q.Host = pods[i].Pod, pods[i].Host
 		reply, err := p.askPod(ctx, q)
 		if err == nil {
-			theirs, err = stream.DecodeMarks(reply.Marks)
+			theirs, err = socket.DecodeMarks(reply.Marks)
 		}
 		if err != nil {
 			return fmt.Errorf("compare connections with %s: %w", pods[i].Hostname, err)
@@ -144,11 +144,11 @@ func (p *pairer) postPair(w http.ResponseWriter, r *http.Request) {
 		apierror.Write(w, apierror.New(apierror.Stale, "its ranks are not frozen for attempt %d", q.Attempt))
 		return
 	}
-	marks, cancels := pairing.Compare(stream.Route{Local: q.Local, Remote: q.Remote}, q.Sum)
+	marks, cancels := pairing.Compare(socket.Route{Local: q.Local, Remote: q.Remote}, q.Sum)
 	reply := podapi.PairReply{Cancels: cancels}
 	if len(marks) > 0 {
 		var err error
-		if reply.Marks, err = stream.EncodeMarks(marks); err != nil {
+		if reply.Marks, err = socket.EncodeMarks(marks); err != nil {
 			apierror.Write(w, err)
 			return
 		}

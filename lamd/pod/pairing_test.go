@@ -12,18 +12,18 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/lamdtest"
+	"github.com/lampause/lampause/process/socket"
 )
 
 func TestPodAsksItsPeer(t *testing.T) {
-	mine := stream.Mark{Flow: stream.Flow{Local: "10.0.0.1:1", Remote: "10.0.0.2:2"}, State: 1, WriteSeq: 9, SendLen: 4}
-	theirs := []stream.Mark{{Flow: stream.Flow{Local: mine.Remote, Remote: mine.Local}, State: 1, RcvNxt: 6}}
+	mine := socket.Mark{Flow: socket.Flow{Local: "10.0.0.1:1", Remote: "10.0.0.2:2"}, State: 1, WriteSeq: 9, SendLen: 4}
+	theirs := []socket.Mark{{Flow: socket.Flow{Local: mine.Remote, Remote: mine.Local}, State: 1, RcvNxt: 6}}
 	for name, c := range map[string]struct {
-		theirs  []stream.Mark
+		theirs  []socket.Mark
 		attempt uint64 // of the peer
 		ip      string // likewise
 		lost    int32  // requests
@@ -36,14 +36,14 @@ func TestPodAsksItsPeer(t *testing.T) {
 		"peer in another step": {theirs: theirs, ip: "10.0.0.2", attempt: 1, refusal: "with n2: its ranks are not frozen"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			socket := filepath.Join(lamdtest.Dir(t), "lamd")
-			l, listenErr := net.Listen("unix", socket)
-			a, aErr := stream.NewPairing([]stream.Mark{mine})
-			b, bErr := stream.NewPairing(c.theirs)
+			address := filepath.Join(lamdtest.Dir(t), "lamd")
+			l, listenErr := net.Listen("unix", address)
+			a, aErr := socket.NewPairing([]socket.Mark{mine})
+			b, bErr := socket.NewPairing(c.theirs)
 			if err := errors.Join(listenErr, aErr, bErr); err != nil {
 				t.Fatal(err)
 			}
-			pod, peer := &pairer{lamd: podapi.Client(socket)}, &pairer{}
+			pod, peer := &pairer{lamd: podapi.Client(address)}, &pairer{}
 			pod.current.Store(&pairAttempt{a, podapi.Header{}})
 			peer.current.Store(&pairAttempt{b, podapi.Header{Attempt: c.attempt}})
 			var requests atomic.Int32

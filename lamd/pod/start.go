@@ -17,15 +17,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/fabriccheck"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/base/wait"
+	"github.com/lampause/lampause/internal/files/unmapped"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/unmapped"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/lamd/gate"
 	"github.com/lampause/lampause/lamd/pod/launch"
+	"github.com/lampause/lampause/mpi/fabriccheck"
 )
 
 // Names of files in a pod's directory, besides podapi.Socket and those of stdio.

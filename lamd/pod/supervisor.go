@@ -15,21 +15,18 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/host/logfile"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/engine/callbacks"
+	"github.com/lampause/lampause/engine/undo"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/logfile"
+	"github.com/lampause/lampause/internal/base/meter"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/base/wait"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/meter"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/remote"
-	"github.com/lampause/lampause/internal/scratchdir"
-	"github.com/lampause/lampause/internal/state/scratch"
-	"github.com/lampause/lampause/internal/stream"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/internal/governor"
-	"github.com/lampause/lampause/lamd/internal/lifeline"
-	"github.com/lampause/lampause/lamd/pod/consent"
+	"github.com/lampause/lampause/lamd/peer/liveness"
 	"github.com/lampause/lampause/lamd/pod/engine"
 	"github.com/lampause/lampause/lamd/pod/fabric"
 	"github.com/lampause/lampause/lamd/pod/files"
@@ -42,7 +39,10 @@ import (
 	"github.com/lampause/lampause/lamd/pod/phase"
 	"github.com/lampause/lampause/lamd/pod/record"
 	"github.com/lampause/lampause/lamd/pod/stdio"
+	"github.com/lampause/lampause/mpi/remote"
 	"github.com/lampause/lampause/pause"
+	"github.com/lampause/lampause/process/scratch"
+	"github.com/lampause/lampause/process/socket"
 	"github.com/lampause/lampause/process/wishes"
 )
 
@@ -71,7 +71,7 @@ type supervisor struct {
 	scratch    *scratch.Tracker
 	shield     *network.Shield
 	watch      *network.Watch
-	lifelines  *lifeline.Set
+	lifelines  *liveness.Set
 	governor   *governor.Governor
 
 	accepts acceptServer
@@ -79,7 +79,7 @@ type supervisor struct {
 	suffix  string           // then it ends the names of abstract sockets
 	frozen  atomic.Bool      // a checkpoint has begun, ever
 
-	consent   *consent.Programs
+	consent   *callbacks.Programs
 	fabric    *fabric.Server       // nil unless the job has one
 	directory *directory.Directory // nil unless that is the site's
 	board     meter.Board          // progress of ops
@@ -145,7 +145,7 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 	s.procs = launch.New(launch.Config{
 		Redirects: redirectsOf(&spec, spec.Book[i]),
 		Spec:      &s.spec.Spec, Local: spec.Placement.Ranks, Node: spec.Node, Owner: owner, Hostname: spec.Book[i].Hostname, TmpDir: spec.TmpDir,
-		LogPath: filepath.Join(dir, logFile), Hosts: hostsOf(&spec), Given: s.givenTo, Files: s.filesOf(&spec, &scope), Hears: consent.Name, Log: s.log,
+		LogPath: filepath.Join(dir, logFile), Hosts: hostsOf(&spec), Given: s.givenTo, Files: s.filesOf(&spec, &scope), Hears: callbacks.Name, Log: s.log,
 		Alarm: func() (*os.File, error) { return s.lease.Alarm() }, Overdue: s.overdue, Warn: func(text string) { s.events.Warn(text) }, Shared: sharedNetwork(s),
 		Calls: s.accepts.calls, IsServer: pause.IsServer,
 	})
@@ -205,7 +205,7 @@ func (s *supervisor) makeParts() error {
 		s.stdio.KeepInput(s.spec.Incarnation)
 	}
 	s.events = record.NewEvents(s.spec.Incarnation)
-	if s.consent, err = consent.New(s.takingPart()); err != nil {
+	if s.consent, err = callbacks.New(s.takingPart()); err != nil {
 		return err
 	}
 	if err := s.listenFabric(); err != nil {
@@ -400,7 +400,7 @@ func (s *supervisor) endPod() error {
 		return nil
 	}
 	// Orphaned sockets of killed ranks would hold memory and the namespace for minutes.
-	if err := stream.New(kernel.New(nil), -1, s.log).Forget(); err != nil {
+	if err := socket.New(kernel.New(nil), -1, s.log).Forget(); err != nil {
 		s.log.Warn().Err(err).Msg("connections of the pod live on for a while")
 	}
 	return nil

@@ -7,14 +7,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/engine/callbacks"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/pod/consent"
 	"github.com/lampause/lampause/lamd/pod/launch"
 	"github.com/lampause/lampause/lamd/pod/lease"
 	"github.com/lampause/lampause/lamd/pod/record"
 	"github.com/lampause/lampause/process/wishes"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // Ranks with callbacks are asked before a checkpoint, which is refused otherwise, and hear what
@@ -68,7 +68,7 @@ func TestNobodyIsAskedWhileRanksStand(t *testing.T) {
 	for why, ttl := range map[string]time.Duration{"suspended": 0, "lease": time.Hour} { // that of the start does not count
 		s := &supervisor{
 			procs: launch.New(launch.Config{Spec: &job.Spec{Ranks: 1}, Local: []job.Rank{0}}),
-			lease: lease.New(ttl, 0), consent: &consent.Programs{},
+			lease: lease.New(ttl, 0), consent: &callbacks.Programs{},
 		}
 		if ttl == 0 {
 			s.procs.Holds.Note(launch.ByUser)

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 func TestStateVersion(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // machine simulates the members of a view: every Send is a direct call of the

@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/progress"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Env is the environment variable from which a program learns that it runs under lampause. It must
@@ -205,7 +205,7 @@ func (p *Programs) answers(ctx context.Context, late string) error {
 }
 
 func (r *Refusal) add(g *page, callback, why string) {
-	if proc.GroupStopped(g.pid) {
+	if ptrace.GroupStopped(g.pid) {
 		why += ", as the process is stopped"
 	}
 	r.Objections = append(r.Objections, Objection{PID: g.pid, Program: nameOf(g.pid), Callback: callback, Why: why})
@@ -230,7 +230,7 @@ func (p *page) until(ctx context.Context, at int, wanted func(uint32) bool) bool
 	fewest := math.MaxInt
 	for i := 1; ; i++ {
 		n := p.mem.Load(at)
-		if wanted(n) || proc.Ended(p.pid) {
+		if wanted(n) || ptrace.Ended(p.pid) {
 			progress.Made()
 			return true
 		}
@@ -242,7 +242,7 @@ func (p *page) until(ctx context.Context, at int, wanted func(uint32) bool) bool
 				fewest = len(fds)
 			}
 		}
-		if ctx.Err() != nil || proc.GroupStopped(p.pid) {
+		if ctx.Err() != nil || ptrace.GroupStopped(p.pid) {
 			return wanted(p.mem.Load(at))
 		}
 		p.mem.Wait(at, n, slice)

@@ -18,11 +18,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 const python = "/usr/bin/python3"
@@ -241,7 +241,7 @@ func TestStopped(t *testing.T) {
 		if err := unix.Kill(p.pid, unix.SIGSTOP); err != nil {
 			t.Fatal(err)
 		}
-		for !proc.GroupStopped(p.pid) {
+		for !ptrace.GroupStopped(p.pid) {
 			time.Sleep(time.Millisecond)
 		}
 		if o := objection(t, all.Prepare(t.Context())); o.Why != "has not returned, as the process is stopped" {
@@ -269,7 +269,7 @@ func TestStoppedAfterRestart(t *testing.T) {
 		if err := unix.Kill(p.pid, unix.SIGSTOP); err != nil {
 			t.Fatal(err)
 		}
-		for !proc.GroupStopped(p.pid) {
+		for !ptrace.GroupStopped(p.pid) {
 			time.Sleep(time.Millisecond)
 		}
 		all.Tell(Restarted)

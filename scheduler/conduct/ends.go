@@ -7,7 +7,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )

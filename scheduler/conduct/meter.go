@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lampause/lampause/internal/cost"
-	"github.com/lampause/lampause/internal/cpus"
+	"github.com/lampause/lampause/internal/base/cost"
+	"github.com/lampause/lampause/internal/kernel/cpus"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )

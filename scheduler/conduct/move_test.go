@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // wstandby is a pod on standby: for which incarnation, and which epoch its memory is of; 0 after a round.

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestOutage: a network that is away for longer than any lease costs no rank. All stand

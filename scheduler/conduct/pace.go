@@ -3,7 +3,7 @@ package conduct
 import (
 	"time"
 
-	"github.com/lampause/lampause/internal/cost"
+	"github.com/lampause/lampause/internal/base/cost"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )

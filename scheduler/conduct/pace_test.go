@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/cost"
+	"github.com/lampause/lampause/internal/base/cost"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/lampause/lampause/internal/progress"
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/job"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
 )

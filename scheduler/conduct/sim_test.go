@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
+	"github.com/lampause/lampause/test/tier"
 )
 
 func simSpec(ranks int, interval time.Duration) job.Spec {

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/scheduler"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // stepWorld is a quiet cluster of four compute nodes and two spares with a job

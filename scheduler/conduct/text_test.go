@@ -3,7 +3,7 @@ package conduct
 import (
 	"fmt"
 
-	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/scheduler"
 )
 

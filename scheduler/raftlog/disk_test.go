@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/faketime"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // TestDiskThatFails: a write waits until the disk takes it, and tells so. What is there

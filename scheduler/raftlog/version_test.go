@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
-	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 func TestRecordVersion(t *testing.T) {

@@ -16,9 +16,9 @@ import (
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // queue is a batch system that runs a job as often as it is asked to.

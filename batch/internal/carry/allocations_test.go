@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/rerun/shell"
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/sitetest"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/sitetest"
 )
 
 // siteJob is a script of the site's user that gets another allocation in every run. It starts its program with

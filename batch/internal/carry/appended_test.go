@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/batch/internal/ledger"
-	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // appendAsOther appends text through a descriptor of its own, and returns that.

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/slurmtest"
-	"github.com/lampause/lampause/internal/check/software"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/slurmtest"
+	"github.com/lampause/lampause/test/software"
 )
 
 // shortRuns begins a script whose runs reach their time limit after 10, 20, ... seconds, until the

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestResumedByHand repeats a command outside of any job, as people do.

@@ -6,11 +6,11 @@ import (
 	"fmt"
 
 	"github.com/lampause/lampause/batch/internal/ledger"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
+	"github.com/lampause/lampause/process/helper"
 )
 
 // resumable reports whether the program resumes from the epoch, before any file or output is touched. If

@@ -9,9 +9,9 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/workspace"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/scratchdir"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )

@@ -7,9 +7,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // solver writes files in the usual ways, and waits at the gates in its arguments, or in INPUT.

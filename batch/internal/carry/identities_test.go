@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // These programs remember inode numbers or ctimes. The second run has another $TMPDIR and crashes.

@@ -13,11 +13,11 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/workspace"
-	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/engine/startfiles"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/startfiles"
-	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/helper"
 )
 
 // inputConflicts lists the changed inputs that keep the program from resuming at the epoch. Of a job on several

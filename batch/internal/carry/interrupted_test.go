@@ -12,9 +12,9 @@ import (
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/faketime"
-	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/faketime"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // endless is the call of a program that never ends by itself.

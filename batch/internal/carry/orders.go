@@ -11,9 +11,9 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/machine"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/cost"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/base/cost"
 )
 
 // orderBook holds the orders of the job's owner until they are answered.

@@ -6,7 +6,7 @@ import (
 	"maps"
 
 	"github.com/lampause/lampause/batch/internal/ledger"
-	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )

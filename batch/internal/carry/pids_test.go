@@ -11,10 +11,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // showsPIDs prints its own id, and those of a child before and after its gate. It waits without starting a process.

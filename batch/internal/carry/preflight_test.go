@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/slurmtest"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/slurmtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // unrestorable is a shell command after which a checkpoint succeeds, and only a restore fails.

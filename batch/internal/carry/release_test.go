@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/release"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/release"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestJobOfARelease resumes what the lam batch of a release left in mid-job. The first release has

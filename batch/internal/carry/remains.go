@@ -8,8 +8,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/machine"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/cost"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/base/cost"
+	"github.com/lampause/lampause/internal/base/wait"
 )
 
 // Remains is a Program that may have left a newer checkpoint than the stored ones when it ended

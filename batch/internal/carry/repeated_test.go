@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/batch/internal/ledger"
-	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // A run ends before its first checkpoint, and has appended to a file, alone or not.

@@ -12,7 +12,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/machine"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/base/usertext"
 )
 
 // prepareNextRun gives programs that run beside this one their time for a last

@@ -13,12 +13,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/slurmtest"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/slurmtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestSmallDisk: on a disk of 50 MB, a program can write a result of 24 MB whatever its memory.

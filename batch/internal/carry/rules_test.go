@@ -10,8 +10,8 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // TestExitBeforeLimit: a job that has to exit for its next run does so before its limit.

@@ -12,9 +12,9 @@ import (
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/machine"
-	"github.com/lampause/lampause/internal/cost"
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/engine/undo"
+	"github.com/lampause/lampause/internal/base/cost"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/ledger"
-	"github.com/lampause/lampause/internal/cost"
+	"github.com/lampause/lampause/internal/base/cost"
 )
 
 func TestCharge(t *testing.T) {

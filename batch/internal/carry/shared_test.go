@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestLogSharedOutsideOfSlurm resumes a script whose output another job appends to.

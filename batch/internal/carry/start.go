@@ -8,9 +8,9 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/workspace"
+	"github.com/lampause/lampause/engine/startfiles"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/startfiles"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )

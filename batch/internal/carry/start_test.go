@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/slurmtest"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/slurmtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // A run is killed before its first checkpoint, twice. Its script prepares some of the files in every run.

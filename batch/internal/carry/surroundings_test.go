@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/rerun/shell"
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/software"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/software"
+	"github.com/lampause/lampause/test/tier"
 )
 
 func TestJuliaCrossesTimeLimits(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/machine"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // A finding of the second run decides the status at the end of the third, and when that is repeated.

@@ -8,9 +8,9 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // logged is a job whose calls all write to one file.

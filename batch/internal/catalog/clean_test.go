@@ -9,10 +9,10 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // fixture is a stored job slurm-c-7, and a Slurm whose squeue is a script.

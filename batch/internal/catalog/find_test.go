@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // Slurm has forgotten these jobs, and its numbers have wrapped.

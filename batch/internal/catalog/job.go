@@ -14,10 +14,10 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/cost"
-	"github.com/lampause/lampause/internal/mask"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/base/cost"
+	"github.com/lampause/lampause/internal/base/usertext"
+	"github.com/lampause/lampause/internal/files/aside"
+	"github.com/lampause/lampause/internal/files/mask"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )

@@ -12,9 +12,9 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/system/known"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/mask"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/base/wait"
+	"github.com/lampause/lampause/internal/files/mask"
 )
 
 // leaveLimit bounds the wait for a vacated or killed job to leave Slurm's queue.

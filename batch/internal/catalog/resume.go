@@ -16,8 +16,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/system/known"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 )
 

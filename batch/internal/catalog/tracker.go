@@ -16,8 +16,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )

@@ -5,8 +5,8 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/batch/internal/slurm"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/api/hostfile"
 )
 
 // Allocation is what lam doctor needs of a [slurm.Allocation].

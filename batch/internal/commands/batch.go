@@ -10,8 +10,8 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/base/usertext"
 )
 
 const batchLong = `Run a program on one node so that it survives the time limit of its batch job. It is

@@ -14,7 +14,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 

@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/batch/internal/slurm"
-	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/hosts"
+	"github.com/lampause/lampause/lamd/boot/hosts"
 )
 
 // newHeir is the command that a node of lam srun runs when lam srun is gone before its program has ended.

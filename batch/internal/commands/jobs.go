@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/batch/internal/catalog"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/catalog"
 	"github.com/lampause/lampause/batch/internal/ledger"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
 )
 

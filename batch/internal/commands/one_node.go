@@ -14,9 +14,9 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/mpilib"
+	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/mpilib"
 )
 
 // oneNode is how a program that runs only here sees its job.

@@ -12,13 +12,13 @@ import (
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/system/known"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/cmdline/fileflags"
-	"github.com/lampause/lampause/internal/cost"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/cli/cmdline/fileflags"
+	"github.com/lampause/lampause/internal/base/cost"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
-	"github.com/lampause/lampause/lamd/hosts"
+	"github.com/lampause/lampause/lamd/boot/hosts"
 )
 
 // options are the flags of sbatch, qsub, bsub, protect, srun and batch.

@@ -16,8 +16,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/slurm"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 )

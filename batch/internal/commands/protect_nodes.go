@@ -7,8 +7,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/lamd/hosts"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/lamd/boot/hosts"
 )
 
 // protectOnNodes runs a batch script inside a cluster on the nodes of its job. submitted says that lam sbatch

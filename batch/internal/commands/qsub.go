@@ -9,7 +9,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/system/known"
-	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/cli/cmdline"
 )
 
 const schedulerLong = `Submit a batch script to %[2]s so that it survives time limits and the loss

@@ -11,8 +11,8 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/catalog"
 	"github.com/lampause/lampause/batch/internal/script"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/cmdline/progress"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/cli/cmdline/progress"
 	"github.com/lampause/lampause/job"
 )
 

@@ -20,13 +20,13 @@ import (
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/cmdline/fileflags"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/cli/cmdline/fileflags"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/files/mask"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/mask"
-	"github.com/lampause/lampause/internal/state/helper"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/helper"
 )
 
 // runner is one call of lam protect, lam srun or lam batch: it runs a program for one run of its job.

@@ -21,11 +21,11 @@ import (
 	"github.com/lampause/lampause/batch/internal/slurm"
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/cmdline/progress"
-	"github.com/lampause/lampause/internal/state/helper"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/cli/cmdline/progress"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/helper"
 )
 
 const sbatchLong = `Submit a batch script to Slurm so that it survives time limits, preemption and the loss

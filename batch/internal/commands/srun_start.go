@@ -13,8 +13,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/slurm"
 	"github.com/lampause/lampause/batch/internal/step"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/mpilib"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/mpi/mpilib"
 )
 
 // srunCall is one call of lam srun. Its program is carried in a step of Slurm, which has its own processes and

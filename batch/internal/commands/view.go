@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/catalog"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 )
 

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/batch/internal/ledger"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/mask"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/files/aside"
+	"github.com/lampause/lampause/internal/files/mask"
 )
 
 // ShowStored lists the batch jobs that are stored in dir. JSON has their programs.

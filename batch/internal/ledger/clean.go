@@ -17,8 +17,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/journal"
 )
 

@@ -7,8 +7,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/base/wait"
 )
 
 // ReadJSON reads path into v. A missing file is no error: v stays as it is.

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/base/statefile"
 )
 
 // Late is the end of a program that outlived its script.

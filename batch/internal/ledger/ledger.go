@@ -17,9 +17,9 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/host/lease"
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/base/wait"
+	"github.com/lampause/lampause/internal/files/lease"
 	"github.com/lampause/lampause/job"
 )
 

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/host/lease"
+	"github.com/lampause/lampause/internal/files/aside"
+	"github.com/lampause/lampause/internal/files/lease"
 	"github.com/lampause/lampause/job"
 )
 

@@ -3,7 +3,7 @@ package ledger
 import (
 	"time"
 
-	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/engine/undo"
 )
 
 // Mark is where a program and its standard streams stood at an epoch, or at its

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/base/wait"
 )
 
 // AddJob records a job that works in the ledger, or waits to. The time of the job's first submission stays.

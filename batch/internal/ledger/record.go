@@ -12,9 +12,9 @@ import (
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/rerun/replay"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/cost"
-	"github.com/lampause/lampause/internal/scratchdir"
+	"github.com/lampause/lampause/internal/base/cost"
+	"github.com/lampause/lampause/internal/files/aside"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/base/wait"
 )
 
 // MostEarlyEnds is how many runs may end before their time between two checkpoints of a program.

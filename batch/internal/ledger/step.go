@@ -18,9 +18,9 @@ import (
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/rerun/replay"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/host/lease"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/files/aside"
+	"github.com/lampause/lampause/internal/files/lease"
 	"github.com/lampause/lampause/job"
 )
 

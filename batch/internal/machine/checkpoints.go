@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/cost"
+	"github.com/lampause/lampause/internal/base/cost"
 )
 
 // overtime is how long a failing checkpoint is tried again beyond the job's own limit.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/cost"
+	"github.com/lampause/lampause/internal/base/cost"
 )
 
 // pace holds what decides when the next checkpoint begins.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/cost"
+	"github.com/lampause/lampause/internal/base/cost"
 )
 
 // TestNext goes through runs: when the next checkpoint begins, and whether it is the

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/carry"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/cost"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/base/cost"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 )
 

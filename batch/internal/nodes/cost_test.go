@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/carry"
-	"github.com/lampause/lampause/internal/check/controltest"
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/controltest"
 )
 
 // The cost of a stored checkpoint is awaited, and those on the nodes are reported once.

@@ -16,12 +16,12 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/hosts"
+	"github.com/lampause/lampause/lamd/boot/hosts"
 	"github.com/lampause/lampause/mpirun"
 )
 

@@ -9,10 +9,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/controltest"
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpirun"
+	"github.com/lampause/lampause/test/controltest"
 )
 
 // TestEndsOnNodes: only an end that is the program's own lets go of what is stored of it.

@@ -12,8 +12,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/streams"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/mask"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/files/mask"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpirun"
 )

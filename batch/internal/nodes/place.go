@@ -11,12 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/host/version"
-	"github.com/lampause/lampause/internal/hostfile"
-	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/internal/api/hostfile"
+	"github.com/lampause/lampause/internal/api/paths"
+	"github.com/lampause/lampause/internal/base/version"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/hosts"
-	"github.com/lampause/lampause/lamd/local"
+	"github.com/lampause/lampause/lamd/boot/hosts"
+	"github.com/lampause/lampause/lamd/boot/local"
 	"github.com/lampause/lampause/mpirun"
 )
 

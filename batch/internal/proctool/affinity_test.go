@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/cpus"
+	"github.com/lampause/lampause/internal/kernel/cpus"
 )
 
 // TestRestartOnOtherProcessors: a program that never bound itself gets the processors of the restart,

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/release"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/release"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestImagesOfTheReleaseBefore: what ran under an earlier release goes on under

@@ -9,11 +9,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/batch/internal/solo"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/cli/cmdline/fileflags"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/cmdline/fileflags"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/process/wishes"
 )
 

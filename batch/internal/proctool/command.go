@@ -7,10 +7,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/batch/internal/solo"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/cmdline/progress"
-	"github.com/lampause/lampause/internal/engine/sandbox"
-	"github.com/lampause/lampause/internal/engine/trial"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/cli/cmdline/progress"
+	"github.com/lampause/lampause/engine/sandbox"
+	"github.com/lampause/lampause/engine/trial"
 )
 
 const procLong = `Checkpoint, roll back and restart any program with its descendants, without a cluster or

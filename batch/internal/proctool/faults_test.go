@@ -11,17 +11,17 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/solo"
+	"github.com/lampause/lampause/engine/checkpoint"
+	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/engine/checkpoint"
-	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/wishes"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // withoutJournal skips a fixture whose files go back with a journal only: the pods

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // A rollback recreates an empty file and a directory. The next image takes their identities along to a restart.

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/journal"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // TestLargeFile is one that has grown large while it was open. It goes back twice with its

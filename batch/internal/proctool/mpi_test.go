@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestMPI: an MPI's own launcher with all its ranks is the program. It goes on

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // omitUnsupported returns the arguments that leave out the things which, by the table of features, this kernel cannot take

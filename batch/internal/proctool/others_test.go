@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestNameOfAnotherProgram: a rollback leaves the socket alone that another program has put

@@ -19,14 +19,14 @@ import (
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/batch/internal/streams"
+	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 	"github.com/lampause/lampause/process/wishes"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // licences is a server outside of the program, which says what it hears.

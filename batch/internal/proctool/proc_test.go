@@ -18,8 +18,8 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // build compiles testdata/NAME.c.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/base/meter"
 )
 
 // TestBytesAreCounted: checkpoint, rollback and restart each report the program's memory as their progress.

@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/solo"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/cmdline/fileflags"
-	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/cli/cmdline/fileflags"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/base/meter"
 )
 
 func newRestart() *cobra.Command {

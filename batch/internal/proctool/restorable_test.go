@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // preflight takes a checkpoint with a trial restore.

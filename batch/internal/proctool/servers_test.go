@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/tier"
 )
 
 const redisText = `

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/tier"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // tailText writes lines to a file, and prints those that tail -f tells of. It starts

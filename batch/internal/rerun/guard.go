@@ -18,7 +18,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/rerun/shell"
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/workspace"
-	"github.com/lampause/lampause/internal/finddir"
+	"github.com/lampause/lampause/internal/files/finddir"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"

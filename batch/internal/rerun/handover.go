@@ -15,7 +15,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
 )
 

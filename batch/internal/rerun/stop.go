@@ -17,8 +17,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/rerun/replay"
 	"github.com/lampause/lampause/batch/internal/rerun/shell"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 

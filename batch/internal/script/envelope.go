@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/base/usertext"
 )
 
 // Settings is what lam sbatch tells the job, which may not inherit its environment.

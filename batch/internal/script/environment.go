@@ -13,8 +13,8 @@ import (
 	"syscall"
 
 	"github.com/lampause/lampause/batch/internal/step"
-	"github.com/lampause/lampause/internal/mask"
-	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/internal/files/mask"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // A srun that no stand-in covers would start tasks outside of the checkpoint. Only srun reads this variable.

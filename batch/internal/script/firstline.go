@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/usertext"
 )
 
 var callsProtect = regexp.MustCompile(`\beval\b.*\s` + ProtectCommand + `\b`)

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/batch/internal/carry"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/base/statefile"
 )
 
 // Names in the directory of Install.

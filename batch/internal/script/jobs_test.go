@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/batch/internal/catalog"
-	"github.com/lampause/lampause/internal/check/slurmtest"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/slurmtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestGetBack follows jobs from their submission to lam clean.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/slurmtest"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/slurmtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestEndsOfJobs covers jobs that reach their limits, fail or are refused, and what their logs have then.

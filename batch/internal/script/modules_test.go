@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/slurmtest"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/slurmtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // module is that of a site with an adapter. Only through it does the script find the launcher, as "start".
@@ -36,7 +36,7 @@ func loadsModule(mpi, launcher, options, srunOptions, parts string) func(site) {
 		if err != nil {
 			s.t.Skipf("%s is not installed", launcher)
 		}
-		sources, _ := filepath.Glob("../../../internal/doctor/selftest/programs/mpicheck/*.c") // the pattern is valid
+		sources, _ := filepath.Glob("../../../cli/selftest/programs/mpicheck/*.c") // the pattern is valid
 		build := exec.CommandContext(s.t.Context(), "mpicc."+mpi, append([]string{"-o", s.Dir + "/mpicheck", "testdata/finalize.c"}, sources...)...)
 		if out, err := build.CombinedOutput(); err != nil {
 			s.t.Fatalf("%v\n%s", err, out)

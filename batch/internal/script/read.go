@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/base/statefile"
 	"github.com/lampause/lampause/job"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // sparse returns a file of size bytes that begins with head.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/slurmtest"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/slurmtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestCheckpointsRemoved has users and lam clean remove the checkpoints of living jobs.

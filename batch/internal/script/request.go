@@ -15,7 +15,7 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/batch/internal/host"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/base/statefile"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )

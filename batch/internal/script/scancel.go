@@ -16,7 +16,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/step"
 	"github.com/lampause/lampause/batch/internal/step/registry"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/apierror"
+	"github.com/lampause/lampause/internal/api/apierror"
 )
 
 const scancelOptions = "account,A= batch,b clusters,M= cron,c ctld full,f hurry,H interactive,i jobname= me name,n= nodelist,w= " +

@@ -14,7 +14,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/step"
 	"github.com/lampause/lampause/batch/internal/step/node"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/mpilib"
+	"github.com/lampause/lampause/mpi/mpilib"
 )
 
 // SignalSteps implements carry.Script. The srun of each step forwards the signal. SIGTERM also goes to MPI

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/slurmtest"
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/mask"
+	"github.com/lampause/lampause/internal/files/mask"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/slurmtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 const limit = 5 * time.Minute
@@ -50,7 +50,7 @@ func run(t *testing.T, c *slurmtest.Cluster, stories ...slurmtest.Story) {
 	c.Beside(t, stories...)
 }
 
-// TestOnSlurm covers submission and signals. Package internal/check/scripts has the faults of real scripts.
+// TestOnSlurm covers submission and signals. Package test/scripts has the faults of real scripts.
 func TestOnSlurm(t *testing.T) {
 	tier.Site(t)
 	stories := []slurmtest.Story{

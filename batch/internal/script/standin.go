@@ -20,9 +20,9 @@ import (
 	"github.com/lampause/lampause/batch/internal/step/options"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/system/known"
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/mask"
-	"github.com/lampause/lampause/internal/remote"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/files/mask"
+	"github.com/lampause/lampause/mpi/remote"
 )
 
 // StandIn runs in the place of the command argv[0]. srun and sbcast become lam's own, and so does ssh to a node of

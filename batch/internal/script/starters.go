@@ -16,9 +16,9 @@ import (
 	"syscall"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/rankenv"
-	"github.com/lampause/lampause/internal/remote"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/mpi/rankenv"
+	"github.com/lampause/lampause/mpi/remote"
 )
 
 // taskStarter starts tasks inside the job, in the place of a scheduler's command such as pbsdsh.

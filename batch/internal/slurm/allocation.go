@@ -10,7 +10,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/internal/api/hostfile"
 )
 
 // Allocation is the Slurm job in which this process runs.

@@ -12,8 +12,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/step/layout"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/mpilib"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/mpilib"
 )
 
 // Cluster places the ranks of c on the nodes that are alive. options are passed to mpirun.

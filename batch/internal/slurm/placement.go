@@ -9,8 +9,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/hostfile"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/api/hostfile"
+	"github.com/lampause/lampause/internal/base/usertext"
 )
 
 // spread says where the ranks of a program run in a job of Slurm with several nodes. Spares

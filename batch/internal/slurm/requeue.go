@@ -13,9 +13,9 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/internal/api/hostfile"
 )
 
 // allocated is Slurm's system.Allocation and nodes.Extras.

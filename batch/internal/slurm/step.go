@@ -9,9 +9,9 @@ import (
 	"strconv"
 
 	"github.com/lampause/lampause/batch/internal/rerun"
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/mpilib/mpich"
-	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/mpi/mpilib"
+	"github.com/lampause/lampause/mpi/mpilib/mpich"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // Step returns the srun command line for a program that is the only task of its step.

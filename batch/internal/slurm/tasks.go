@@ -20,8 +20,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/step/options"
 	"github.com/lampause/lampause/batch/internal/step/site"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // Groups of srun's options.

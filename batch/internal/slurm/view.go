@@ -6,7 +6,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/step/layout"
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/internal/api/hostfile"
 )
 
 // view is the allocation as a command inside the job sees it: without the spares, and the same in all runs.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/cpus"
+	"github.com/lampause/lampause/internal/kernel/cpus"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 

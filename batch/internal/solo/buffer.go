@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/engine/checkpoint"
+	"github.com/lampause/lampause/engine/checkpoint"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 )

@@ -9,17 +9,17 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine/checkpoint"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/engine/checkpoint"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/base/progress"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/progress"
-	"github.com/lampause/lampause/internal/stream"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // opLimit is how long the stall of a checkpoint, a rollback or a restart may make no progress.
@@ -131,15 +131,15 @@ func forgetful(ctx context.Context, pod *pause.Pod, pid int) {
 	if err != nil {
 		return
 	}
-	frozen := map[int]*proc.Frozen{}
+	frozen := map[int]*ptrace.Frozen{}
 	for _, f := range pause.Frozen(pod) {
 		frozen[f.PID] = f
 	}
-	var procs []stream.Process
+	var procs []socket.Process
 	for _, p := range pids {
-		procs = append(procs, stream.Process{PID: p, Frozen: frozen[p]})
+		procs = append(procs, socket.Process{PID: p, Frozen: frozen[p]})
 	}
-	set, err := stream.NewTree(kernel.New(nil), logTo()).Scan(ctx, procs)
+	set, err := socket.NewTree(kernel.New(nil), logTo()).Scan(ctx, procs)
 	if err != nil {
 		return
 	}
@@ -184,7 +184,7 @@ func store(ctx context.Context, pod *pause.Pod, d *image.JobDir, c *Checkpoint, 
 	}
 	c.Notes = append(c.Notes, written.Stay.Notes...)
 	for _, o := range written.Outside {
-		c.Notes = append(c.Notes, stream.ResetWarning(strings.TrimSuffix(o.To.String(), ":0")))
+		c.Notes = append(c.Notes, socket.ResetWarning(strings.TrimSuffix(o.To.String(), ":0")))
 	}
 	if c.written != nil {
 		err = c.written(written)

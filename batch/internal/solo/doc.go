@@ -1,5 +1,5 @@
 // Package solo checkpoints, rolls back and restarts one program with its descendants, without
-// a cluster. It wires pause, migrate, image and internal/engine together, for two callers:
+// a cluster. It wires pause, migrate, image and engine together, for two callers:
 //
 //   - `lam proc` has a process for each step: [Run], [TakeCheckpoint], [RollBack], [RunAgain]
 //     and [Check]. These find the program by its pid, and the journal of its files by the

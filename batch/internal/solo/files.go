@@ -13,17 +13,17 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine/checkpoint"
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/engine/sandbox"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/checkpoint"
-	"github.com/lampause/lampause/internal/engine/sandbox"
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/progress"
-	"github.com/lampause/lampause/internal/rankenv"
-	"github.com/lampause/lampause/internal/scratchdir"
+	"github.com/lampause/lampause/internal/base/progress"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/mpi/rankenv"
 	"github.com/lampause/lampause/pause"
 )
 

@@ -7,8 +7,8 @@ import (
 	"io"
 	"os"
 
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/fileid"
+	"github.com/lampause/lampause/engine/undo"
+	"github.com/lampause/lampause/internal/files/fileid"
 )
 
 // tableFile leads to the table of file identities that is in force for a program under `lam proc`. Rollbacks and

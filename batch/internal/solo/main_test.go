@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/lampause/lampause/internal/engine/sandbox"
+	"github.com/lampause/lampause/engine/sandbox"
 )
 
 // TestMain makes the test binary the init of the namespaces that tests start.

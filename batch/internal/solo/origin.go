@@ -11,10 +11,10 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/host"
-	"github.com/lampause/lampause/internal/engine/sandbox"
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/mask"
+	"github.com/lampause/lampause/engine/sandbox"
+	"github.com/lampause/lampause/engine/undo"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/files/mask"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
 )

@@ -9,12 +9,12 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/engine/checkpoint"
+	"github.com/lampause/lampause/engine/checkpoint"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // NewPod returns a pod of process pid and what belongs to it.
@@ -34,7 +34,7 @@ func newPodWith(sys *kernel.Sys, pid int, files string, extra Outsiders, way *pr
 	started, _ := procfs.Started(pid) // setRanks reports a process that cannot be inspected
 	cfg := pause.Config{
 		Job: theJob, Node: "local", Incarnation: 1, Sys: sys, Files: job.FilePolicy(files), Log: logTo(), Stdio: true, Root: cmp.Or(extra.root, "/"), Temporary: append(dirs, own...), Own: own,
-		Durable: extra.durable, Scratch: extra.scratch, Streams: stream.NewTree(sys, logTo()), Backing: pause.BackingDisk, ReuseInputs: true, Started: started,
+		Durable: extra.durable, Scratch: extra.scratch, Streams: socket.NewTree(sys, logTo()), Backing: pause.BackingDisk, ReuseInputs: true, Started: started,
 		Polled: extra.polled, Identities: extra.identities, PIDs: extra.pids,
 	}
 	if extra.unattended {

@@ -7,16 +7,16 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/engine/sandbox"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/cpus"
-	"github.com/lampause/lampause/internal/engine/sandbox"
-	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/progress"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/kernel/cpus"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // seeding is a namespace as a restart.Init.
@@ -104,11 +104,11 @@ func rebuildWith(ctx context.Context, n *sandbox.Sandbox, img *image.Reader, way
 
 // limit bounds one attempt.
 func (b *rebuilder) limit(ctx context.Context) (context.Context, context.CancelFunc) {
-	return progress.WithTimeout(ctx, opLimit+b.cfg.AwaitLocks+stream.PortLimit)
+	return progress.WithTimeout(ctx, opLimit+b.cfg.AwaitLocks+socket.PortLimit)
 }
 
 func (b *rebuilder) connect(ctx context.Context, r *Rebuilt) error {
-	return r.Connect(ctx, stream.NewTree(b.cfg.Sys, logTo()), b.img.Manifest(), 0)
+	return r.Connect(ctx, socket.NewTree(b.cfg.Sys, logTo()), b.img.Manifest(), 0)
 }
 
 // build makes the processes, once their files are as they were.

@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine/restart"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/restart"
-	"github.com/lampause/lampause/internal/progress"
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/wishes"

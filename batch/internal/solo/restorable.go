@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine/checkpoint"
+	"github.com/lampause/lampause/engine/trial"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/checkpoint"
-	"github.com/lampause/lampause/internal/engine/trial"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"

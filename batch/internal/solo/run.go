@@ -17,16 +17,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/workspace"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/engine/sandbox"
-	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/engine/sandbox"
+	"github.com/lampause/lampause/engine/undo"
+	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/rankenv"
-	"github.com/lampause/lampause/internal/readers"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
+	"github.com/lampause/lampause/mpi/rankenv"
+	"github.com/lampause/lampause/process/readers"
 	"github.com/lampause/lampause/process/wishes"
 )
 

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/lampause/lampause/batch/internal/carry"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/state/scratch"
+	"github.com/lampause/lampause/process/scratch"
 )
 
 // trackScratch returns the tracker of a batch program's node-local files.

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Terminate ends a script and its subshells, outermost first, without another line or trap. They exit with code
@@ -15,7 +15,7 @@ import (
 func Terminate(ctx context.Context, pids []int, code int) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
-	tracer := proc.NewTracer(kernel.New(nil))
+	tracer := ptrace.NewTracer(kernel.New(nil))
 	defer func() { _ = tracer.Close() }()
 	for _, pid := range pids {
 		f, err := tracer.Freeze(ctx, pid)

@@ -7,11 +7,11 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/batch/internal/carry"
+	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/engine/sandbox"
 	"github.com/lampause/lampause/journal"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // A program is not restarted without its journal because that is of a newer version.

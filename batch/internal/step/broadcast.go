@@ -13,7 +13,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/step/node"
 	"github.com/lampause/lampause/batch/internal/step/options"
-	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/internal/api/hostfile"
 )
 
 // broadcast copies a file to nodes.

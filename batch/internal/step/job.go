@@ -13,8 +13,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/step/layout"
 	"github.com/lampause/lampause/batch/internal/step/node"
 	"github.com/lampause/lampause/batch/internal/step/site"
-	"github.com/lampause/lampause/internal/rankenv"
-	"github.com/lampause/lampause/internal/remote"
+	"github.com/lampause/lampause/mpi/rankenv"
+	"github.com/lampause/lampause/mpi/remote"
 )
 
 // DirVariable names a directory in the checkpoint, for the registry of the job's steps.

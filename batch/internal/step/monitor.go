@@ -12,7 +12,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/step/mpi"
 	"github.com/lampause/lampause/batch/internal/step/node"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/base/usertext"
 )
 
 // TaskSignalBase plus N, sent to srun, gives signal N to its tasks, as "scancel --signal" would.

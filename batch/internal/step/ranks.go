@@ -9,7 +9,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/step/mpi"
 	"github.com/lampause/lampause/batch/internal/step/node"
-	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // startMPI adds to the launches what their tasks need to be the ranks of one MPI job.

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/base/wait"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestStepsAreResumed stores a script with running and waiting steps, unread input and half a line of output.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/step/node"
 	"github.com/lampause/lampause/batch/internal/step/options"
-	"github.com/lampause/lampause/internal/host/limits"
+	"github.com/lampause/lampause/internal/kernel/limits"
 	"github.com/lampause/lampause/job"
 )
 

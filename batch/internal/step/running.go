@@ -9,7 +9,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/step/node"
 	"github.com/lampause/lampause/batch/internal/step/registry"
-	"github.com/lampause/lampause/internal/remote"
+	"github.com/lampause/lampause/mpi/remote"
 )
 
 // Steps lists the job's running steps.

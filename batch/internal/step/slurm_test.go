@@ -14,9 +14,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lampause/lampause/batch/internal/step/site"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/check/slurmtest"
-	"github.com/lampause/lampause/internal/check/tier"
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/slurmtest"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // TestEqualToSlurm runs testdata/cases.txt with the real srun and with the stand-in, in one allocation.

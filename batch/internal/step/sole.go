@@ -13,7 +13,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/step/node"
 	"github.com/lampause/lampause/batch/internal/step/options"
 	"github.com/lampause/lampause/batch/internal/step/registry"
-	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // IDVariable makes the stand-in the whole protected program, as under lam srun, and gives its step a number.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/step/layout"
 	"github.com/lampause/lampause/batch/internal/step/options"
-	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/mpi/rankenv"
 	"github.com/lampause/lampause/process/wishes"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 func TestCopyLargerThanTheDiskIsRefused(t *testing.T) {

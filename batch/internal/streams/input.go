@@ -9,7 +9,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/filever"
+	"github.com/lampause/lampause/internal/files/filever"
 )
 
 // largestSummed bounds the standard input that is read in full. Of a larger one, samples and the time count.

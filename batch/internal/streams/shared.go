@@ -15,7 +15,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/ledger"
-	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )

@@ -11,9 +11,9 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/filever"
-	"github.com/lampause/lampause/internal/host/lease"
+	"github.com/lampause/lampause/internal/files/aside"
+	"github.com/lampause/lampause/internal/files/filever"
+	"github.com/lampause/lampause/internal/files/lease"
 	"github.com/lampause/lampause/job"
 )
 

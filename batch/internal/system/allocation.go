@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/base/statefile"
 )
 
 // Allocation is the hosts of a run. It is all that a cluster in a job knows of the batch system.

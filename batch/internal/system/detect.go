@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/host"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/base/statefile"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 func TestArchiveOfAnotherJobIsRefused(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/base/usertext"
 )
 
 // Scheduler is a batch system other than Slurm, seen from any of its hosts. Each has a package below this one, and

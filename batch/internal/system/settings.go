@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/host"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/usertext"
 )
 
 // Settings describe any batch system by what the user knows about it.

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	slurmsite "github.com/lampause/lampause/batch/internal/step/site"
-	"github.com/lampause/lampause/internal/hostfile"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/hostfile"
+	"github.com/lampause/lampause/internal/base/wait"
 )
 
 // Slurm is a job of Slurm, from the variables that it gives to batch scripts and

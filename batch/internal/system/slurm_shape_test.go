@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // The job began on n1, and this run is on n2.

@@ -10,7 +10,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/system/known"
-	"github.com/lampause/lampause/internal/doctor/selftest"
+	"github.com/lampause/lampause/cli/selftest"
 )
 
 // dialect is how a test job is submitted to one batch system.

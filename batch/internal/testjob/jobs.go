@@ -13,10 +13,10 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/system/known"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/cost"
-	"github.com/lampause/lampause/internal/doctor/selftest"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/cli/selftest"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/base/cost"
+	"github.com/lampause/lampause/internal/base/wait"
 )
 
 // cancelAgain is how long a cancelled job has to leave the queue before it is cancelled again.

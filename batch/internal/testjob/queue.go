@@ -18,7 +18,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/system/known"
-	"github.com/lampause/lampause/internal/doctor/selftest"
+	"github.com/lampause/lampause/cli/selftest"
 )
 
 // submitLimit bounds a submit command. An interrupt does not end it, as nobody would know the job to cancel it.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/batch/internal/host"
-	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )

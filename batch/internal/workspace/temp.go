@@ -18,8 +18,8 @@ import (
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/internal/kernel/filesys"
-	"github.com/lampause/lampause/internal/scratchdir"
 	"github.com/lampause/lampause/job"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 func TestRefusal(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // A fresh sysfs lists the namespace's links, and what was mounted below /sys is still there.

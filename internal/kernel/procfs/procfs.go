@@ -1,5 +1,5 @@
 // Package procfs reads and parses the files of /proc (proc(5)). It never stops or changes a
-// process; internal/proc does that.
+// process; process/ptrace does that.
 //
 // Functions that take a pid use the caller's /proc. If the process is gone, their error matches
 // os.ErrNotExist or ESRCH. The Parse functions serve callers that read another mount of /proc.

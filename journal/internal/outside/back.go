@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/scratchdir"
+	"github.com/lampause/lampause/internal/files/aside"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/gate"
 	"github.com/lampause/lampause/journal/internal/planner"

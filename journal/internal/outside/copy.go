@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/scratchdir"
-	"github.com/lampause/lampause/internal/unmapped"
+	"github.com/lampause/lampause/internal/files/aside"
+	"github.com/lampause/lampause/internal/files/scratchdir"
+	"github.com/lampause/lampause/internal/files/unmapped"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"

@@ -3,8 +3,8 @@ package outside
 import (
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/scratchdir"
+	"github.com/lampause/lampause/internal/files/aside"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/planner"
 	"github.com/lampause/lampause/journal/internal/store"

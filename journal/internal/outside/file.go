@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/filever"
-	"github.com/lampause/lampause/internal/scratchdir"
+	"github.com/lampause/lampause/internal/files/filever"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/planner"
 	"github.com/lampause/lampause/journal/internal/vfs"

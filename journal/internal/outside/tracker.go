@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/scratchdir"
+	"github.com/lampause/lampause/internal/files/aside"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/journal/internal/call"
 	"github.com/lampause/lampause/journal/internal/store"
 )

@@ -3,8 +3,8 @@
 package planner
 
 import (
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/filever"
+	"github.com/lampause/lampause/internal/files/aside"
+	"github.com/lampause/lampause/internal/files/filever"
 	"github.com/lampause/lampause/job"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/filever"
+	"github.com/lampause/lampause/internal/files/aside"
+	"github.com/lampause/lampause/internal/files/filever"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/access"
 	"github.com/lampause/lampause/journal/internal/planner"

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/filever"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/files/filever"
 	"github.com/lampause/lampause/journal/internal/access"
 	"github.com/lampause/lampause/journal/internal/outside"
 	"github.com/lampause/lampause/journal/internal/planner"

@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/filever"
+	"github.com/lampause/lampause/internal/files/filever"
 	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // TestSamplesAfterStop: without a copy, samples show that a file was appended to, but not that it is the same.

@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 

@@ -3,7 +3,7 @@ package store
 import (
 	"path"
 
-	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/files/aside"
 )
 
 // Demand estimates the room that a rollback needs on one volume. The rollback is refused by this estimate before it

@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/files/quota"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/vfs"
-	"github.com/lampause/lampause/journal/quota"
 )
 
 // Journals leave programs a reserve, plus as much room as the journals take: a job is likely to

@@ -3,7 +3,7 @@ package store
 import (
 	"testing"
 
-	"github.com/lampause/lampause/journal/quota"
+	"github.com/lampause/lampause/internal/files/quota"
 )
 
 func TestMeasuredAgain(t *testing.T) {

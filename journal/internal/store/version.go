@@ -6,7 +6,7 @@ import (
 	"os"
 	"strconv"
 
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/base/statefile"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 

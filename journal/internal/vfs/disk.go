@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel/filesys"
-	"github.com/lampause/lampause/internal/progress"
 )
 
 // Disk makes the journal's own changes to the file system.

@@ -6,8 +6,8 @@ import (
 	"io"
 	"os"
 
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel/filesys"
-	"github.com/lampause/lampause/internal/progress"
 )
 
 // copyPiece is how many bytes are copied between reports of progress.

@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/unmapped"
+	"github.com/lampause/lampause/internal/files/unmapped"
 )
 
 // ReadXattrs returns the extended attributes that programs set, access control lists among them.

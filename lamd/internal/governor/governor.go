@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lampause/lampause/internal/wait"
-	"github.com/lampause/lampause/lamd/lull"
+	"github.com/lampause/lampause/internal/base/wait"
+	"github.com/lampause/lampause/lamd/internal/idle"
 )
 
 const (
@@ -29,7 +29,7 @@ type Governor struct {
 
 // Run turns frugal after each period without work, until ctx ends and it restores the usual settings. While rest
 // lasts, it wakes only with the rest of the daemon; rest may be nil.
-func (g *Governor) Run(ctx context.Context, rest *lull.Lull) {
+func (g *Governor) Run(ctx context.Context, rest *idle.Lull) {
 	if g == nil {
 		return
 	}

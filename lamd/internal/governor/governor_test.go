@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/faketime"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 type sender func()

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"net/netip"
 
+	"github.com/lampause/lampause/engine/checkpoint"
+	"github.com/lampause/lampause/engine/sandbox"
+	"github.com/lampause/lampause/engine/trial"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/checkpoint"
-	"github.com/lampause/lampause/internal/engine/sandbox"
-	"github.com/lampause/lampause/internal/engine/trial"
 	"github.com/lampause/lampause/job"
 )
 

@@ -1,5 +1,5 @@
 // Package engine captures the ranks of a pod and puts them back. It combines pause, which handles
-// live processes, migrate, which rebuilds lost ones, and internal/stream, which handles the
+// live processes, migrate, which rebuilds lost ones, and process/socket, which handles the
 // connections between them. podapi defines the order of the operations.
 package engine
 
@@ -15,23 +15,23 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine/checkpoint"
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/engine/restart"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/checkpoint"
-	"github.com/lampause/lampause/internal/engine/restart"
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/fileid"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/files/fileid"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/scratch"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/process/scratch"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // Config is what an Engine needs. All fields but Hosted, Queues and Identities are required.
@@ -44,13 +44,13 @@ type Config struct {
 	Undone    func(path string) bool    // likewise
 	Scratch   *scratch.Tracker          // likewise
 	Overdue   func() bool               // the lease ran out so long ago that the pod may have been replaced
-	Hosts     stream.Hosts              // for a job whose connections are promoted
+	Hosts     socket.Hosts              // for a job whose connections are promoted
 	Promotes  func(pid int) bool        // whose connections these are; nil for all processes
 	Log       zerolog.Logger
 
 	// Hosted makes the streams of a pod without a network namespace.
-	Hosted func(*stream.Streams) (*stream.Streams, error)
-	Queues *stream.Queues
+	Hosted func(*socket.Streams) (*socket.Streams, error)
+	Queues *socket.Queues
 
 	Identities func() (*fileid.Table, error) // as in pause.Config
 }
@@ -81,7 +81,7 @@ type Processes interface {
 type Engine struct {
 	cfg     Config
 	pod     *pause.Pod
-	streams *stream.Streams
+	streams *socket.Streams
 	images  *image.JobDir
 	memory  atomic.Pointer[memoryImages] // of a move from a node whose disk takes no image
 	checker checkpoint.Checker
@@ -157,8 +157,8 @@ func (e *Engine) Run(ctx context.Context, _ func(context.Context, func(context.C
 	return ctx.Err()
 }
 
-func (c *Config) streams() (*stream.Streams, error) {
-	streams := stream.New(kernel.New(nil), -1, c.Log)
+func (c *Config) streams() (*socket.Streams, error) {
+	streams := socket.New(kernel.New(nil), -1, c.Log)
 	if c.Hosted != nil {
 		return c.Hosted(streams)
 	}
@@ -255,7 +255,7 @@ func (e *Engine) freeze(ctx context.Context, epoch job.Epoch, live bool) (podapi
 func (e *Engine) Writers() ([]pause.Writer, error) { return e.pod.Writers() }
 
 // Frozen returns the processes between Freeze and CaptureSend, or between Restore and Release.
-func (e *Engine) Frozen() []*proc.Frozen {
+func (e *Engine) Frozen() []*ptrace.Frozen {
 	if e.rebuilt != nil {
 		return e.rebuilt.pod.Processes.Frozen()
 	}
@@ -263,7 +263,7 @@ func (e *Engine) Frozen() []*proc.Frozen {
 }
 
 // BetweenSteps is that of pause.Pod. Safe from any goroutine.
-func (e *Engine) BetweenSteps(do func(freeze func(context.Context, []int) (frozen []*proc.Frozen, hung []int)) error) error {
+func (e *Engine) BetweenSteps(do func(freeze func(context.Context, []int) (frozen []*ptrace.Frozen, hung []int)) error) error {
 	return e.pod.BetweenSteps(do)
 }
 
@@ -279,11 +279,11 @@ func (e *Engine) CaptureSend(ctx context.Context) (podapi.PhaseReply, error) {
 }
 
 // CaptureRecv copies receive queues and ends the copy of memory; reply: Bytes.
-func (e *Engine) CaptureRecv(ctx context.Context) (podapi.PhaseReply, *stream.Pairing, error) {
-	var pairing *stream.Pairing
+func (e *Engine) CaptureRecv(ctx context.Context) (podapi.PhaseReply, *socket.Pairing, error) {
+	var pairing *socket.Pairing
 	r, err := e.pod.CaptureRecv(ctx, e.epoch)
 	if err == nil {
-		pairing, err = stream.NewPairing(r.Marks)
+		pairing, err = socket.NewPairing(r.Marks)
 	}
 	reply, err := outcome(r, err)
 	e.bytes = reply.Bytes
@@ -291,11 +291,11 @@ func (e *Engine) CaptureRecv(ctx context.Context) (podapi.PhaseReply, *stream.Pa
 }
 
 // Resume lets the ranks go on; what was captured stays for Write. peers are the
-// marks of the other ends, from stream.Pairing.Peers. With promote connections move to the
+// marks of the other ends, from socket.Pairing.Peers. With promote connections move to the
 // hosts' own network first; reply: Promoted.
 //
-// Expected errors: stream.ErrTorn; the ranks stay frozen until a recovery.
-func (e *Engine) Resume(ctx context.Context, peers []stream.Mark, promote bool) (podapi.PhaseReply, error) {
+// Expected errors: socket.ErrTorn; the ranks stay frozen until a recovery.
+func (e *Engine) Resume(ctx context.Context, peers []socket.Mark, promote bool) (podapi.PhaseReply, error) {
 	defer e.relief.LookNow()
 	if promote {
 		return outcome(e.pod.ResumePromoting(ctx, e.epoch, peers))
@@ -336,7 +336,7 @@ func (e *Engine) Write(ctx context.Context, epoch job.Epoch, extra []byte, count
 func (e *Engine) Leaving() (bool, error) { return e.streams.Leaving() }
 
 // Streams returns the connections of the pod, for use while the ranks run.
-func (e *Engine) Streams() *stream.Streams { return e.streams }
+func (e *Engine) Streams() *socket.Streams { return e.streams }
 
 // Copies returns the size of the copies of the ranks' memory, in bytes.
 func (e *Engine) Copies() int64 { return e.pod.Copies() }

@@ -8,8 +8,8 @@ import (
 	"os"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 )

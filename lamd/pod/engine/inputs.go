@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )

@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 	"github.com/lampause/lampause/pause"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // loading is the work that Load began. It goes on while the pod answers other ops.
@@ -77,7 +77,7 @@ func (l *loading) build(ctx context.Context, e *Engine) error {
 	}
 	err := b.undo()
 	for _, pid := range b.pod.Seeds { // the next seeds need these process numbers
-		err = errors.Join(err, proc.AwaitReaped(ctx, pid))
+		err = errors.Join(err, ptrace.AwaitReaped(ctx, pid))
 	}
 	if err != nil || b.order != nil && !errors.Is(why, migrate.ErrAhead) {
 		l.err = errors.Join(why, err)

@@ -4,15 +4,15 @@ import (
 	"context"
 	"io"
 
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/state/bulk"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/anonmem"
 )
 
 // Survey stops the running ranks for a moment, and says how their memory differs from base.
 //
 // Expected errors: podapi.ErrRetry, wrapped; those of pause.Pod.Survey.
-func (e *Engine) Survey(ctx context.Context, base bulk.Version) (*bulk.Outline, error) {
+func (e *Engine) Survey(ctx context.Context, base anonmem.Version) (*anonmem.Outline, error) {
 	if err := e.setRanks(e.cfg.Ranks()); err != nil {
 		return nil, err
 	}
@@ -21,12 +21,12 @@ func (e *Engine) Survey(ctx context.Context, base bulk.Version) (*bulk.Outline, 
 }
 
 // Outline is Survey for ranks that stand at a live epoch. Safe for concurrent use.
-func (e *Engine) Outline(epoch job.Epoch, base bulk.Version) (*bulk.Outline, error) {
+func (e *Engine) Outline(epoch job.Epoch, base anonmem.Version) (*anonmem.Outline, error) {
 	return e.pod.Outline(epoch, base)
 }
 
 // SendPages writes pages of the last outline to w. Safe for concurrent use.
-func (e *Engine) SendPages(ctx context.Context, w io.Writer, want bulk.Want) error {
+func (e *Engine) SendPages(ctx context.Context, w io.Writer, want anonmem.Want) error {
 	return e.pod.SendPages(ctx, w, want)
 }
 

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/engine/restart"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/restart"
-	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
 )

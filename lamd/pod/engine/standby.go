@@ -12,14 +12,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lampause/lampause/engine/restart"
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/engine/restart"
-	"github.com/lampause/lampause/internal/host/oom"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/state/bulk"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/wait"
+	"github.com/lampause/lampause/internal/kernel/oom"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
+	"github.com/lampause/lampause/process/anonmem"
 )
 
 // Standby is the memory that a pod holds ahead of a recovery or a move. Safe for concurrent use: one method
@@ -148,7 +148,7 @@ func (s *Standby) Follow(ctx context.Context, f podapi.Follow) error {
 // Advance turns the memory towards the outline of a pod that moves here, and returns what Store has to bring.
 //
 // Expected errors: those of restart.Standby.Advance; one that says that there is no room.
-func (s *Standby) Advance(ctx context.Context, o *bulk.Outline) (want bulk.Want, err error) {
+func (s *Standby) Advance(ctx context.Context, o *anonmem.Outline) (want anonmem.Want, err error) {
 	err = s.work(ctx, false, func(ctx context.Context) error {
 		left, _, err := s.free()
 		if err != nil {
@@ -169,7 +169,7 @@ func (s *Standby) Advance(ctx context.Context, o *bulk.Outline) (want bulk.Want,
 // Store takes the pages that Advance asked for, of version v, from conn, which it closes if it is interrupted.
 //
 // Expected errors: those of restart.Standby.Receive.
-func (s *Standby) Store(ctx context.Context, v bulk.Version, conn io.ReadCloser) error {
+func (s *Standby) Store(ctx context.Context, v anonmem.Version, conn io.ReadCloser) error {
 	return s.work(ctx, true, func(ctx context.Context) error {
 		if now, _, _ := s.procs.Version(); now != v { // a transfer that was given up, and is late
 			return errors.New("the pages are those of an earlier outline")

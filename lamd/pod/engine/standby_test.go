@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
 )
 
 // busy starts work on a standby that lasts until it is cancelled.

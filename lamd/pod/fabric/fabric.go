@@ -20,8 +20,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 )
 

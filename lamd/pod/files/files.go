@@ -1,5 +1,5 @@
 // Package files decides when the files of a job are saved, put back and released, in one
-// pod. It adds leases and retries to the driver of the journal, internal/engine/undo.
+// pod. It adds leases and retries to the driver of the journal, engine/undo.
 package files
 
 import (
@@ -12,8 +12,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/engine/undo"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"

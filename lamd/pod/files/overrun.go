@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
 )

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/faketime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // A playback that is there when the ranks have stopped means an overrun, unless the clock shows that

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lampause/lampause/internal/scratchdir"
-	"github.com/lampause/lampause/internal/state/scratch"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/scratch"
 )
 
 // ScratchScope returns the scratch space of a pod on this node, and creates the job's $TMPDIR if the node lacks it.

@@ -4,13 +4,13 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // findCaller asks the pods on the host from which a connection has come, by its real addresses. found gets nil for a stranger,
 // and is not called if a pod is replaced first.
-func (n *Network) findCaller(from, to netip.AddrPort, found func(*stream.Caller)) {
+func (n *Network) findCaller(from, to netip.AddrPort, found func(*socket.Caller)) {
 	self, book := n.place()
 	host := n.sources.findHost(from.Addr())
 	var askNext func(pods []job.PodAddress)

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/netcall"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/intercept/netcall"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // call is a socket call of a process.
@@ -141,7 +141,7 @@ func (c *call) dial(to netip.AddrPort, found answer) (reply netcall.Reply, err e
 		return reply, err
 	}
 	if found.Outside {
-		err = stream.BeginConnect(c.sys, c.Socket, found.At)
+		err = socket.BeginConnect(c.sys, c.Socket, found.At)
 	} else if err = c.checkDevice(); err == nil {
 		err = c.sockets.Dial(c.Socket, to, found.At, c.MPI)
 	}

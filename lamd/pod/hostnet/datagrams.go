@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/netcall"
-	"github.com/lampause/lampause/internal/stream/datagram"
+	"github.com/lampause/lampause/intercept/netcall"
+	"github.com/lampause/lampause/process/socket/datagram"
 )
 
 const (

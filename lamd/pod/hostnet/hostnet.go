@@ -1,8 +1,8 @@
 // Package hostnet is the network of a pod that may not have a network namespace: its sockets are in that of its host.
 //
 // A pod keeps the address of its first host wherever it goes, and its ports whoever else has them. pod-init intercepts
-// the calls that name addresses (internal/netcall), and this package makes them with the real ones. Messages pass
-// through no code of ours. The table of the sockets is stream.Hosted.
+// the calls that name addresses (intercept/netcall), and this package makes them with the real ones. Messages pass
+// through no code of ours. The table of the sockets is socket.Hosted.
 //
 // Supervisors ask each other two things, over connections that the daemons have authenticated (peers.go):
 //
@@ -25,13 +25,13 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lampause/lampause/intercept/netcall"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/netcall"
-	"github.com/lampause/lampause/internal/netnames"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/kernel/netnames"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/nodelink"
+	"github.com/lampause/lampause/lamd/peer/frames"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // Config is what a Network needs. Self, Book, Carry and Warn are required.
@@ -53,7 +53,7 @@ type Config struct {
 type Network struct {
 	cfg     Config
 	sys     *kernel.Sys
-	sockets *stream.Hosted
+	sockets *socket.Hosted
 	pod     netcall.Pod
 	server  *Server
 	made    chan *frames.Peers // for Run
@@ -92,7 +92,7 @@ func New(cfg Config) (n *Network, err error) {
 }
 
 // Keep gives the network its table of sockets.
-func (n *Network) Keep(sockets *stream.Hosted) {
+func (n *Network) Keep(sockets *socket.Hosted) {
 	n.sockets = sockets
 	sockets.Datagrams().SetPods(n.pod.Table, n.sendDatagrams)
 	sockets.UseQueues(n.server.Queues)
@@ -184,7 +184,7 @@ func (n *Network) place() (job.PodAddress, []job.PodAddress) {
 
 var errUnconnected = errors.New("the pod has no address yet")
 
-// Join implements stream.Hosts.
+// Join implements socket.Hosts.
 func (n *Network) Join(ctx context.Context, pod netip.Addr, name string) (int, error) {
 	n.mu.Lock()
 	peers := n.peers

@@ -13,12 +13,12 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/formattest"
+	"github.com/lampause/lampause/intercept/netcall"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/netcall"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/frames"
+	"github.com/lampause/lampause/lamd/peer/frames"
+	"github.com/lampause/lampause/process/socket"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // testPod plays pod-init for a pod on the loopback, whose only peer never answers.
@@ -42,7 +42,7 @@ func newTestPod(t *testing.T, private uint16) *testPod {
 	formattest.Must(t, err)
 	p.client, err = netcall.Dial(netcall.Line(p.server.File.Fd()), time.Millisecond)
 	formattest.Must(t, err)
-	_, table, err := stream.New(kernel.New(nil), -1, zerolog.Nop()).OnHost(p.self, p, func() []int { return nil }, func(int) bool { return false })
+	_, table, err := socket.New(kernel.New(nil), -1, zerolog.Nop()).OnHost(p.self, p, func() []int { return nil }, func(int) bool { return false })
 	p.Keep(table)
 	formattest.Must(t, err, p.Connect("link"))
 	ctx, cancel := context.WithCancel(t.Context())

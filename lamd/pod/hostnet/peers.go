@@ -7,9 +7,9 @@ import (
 	"os"
 	"slices"
 
-	"github.com/lampause/lampause/internal/stream"
-	"github.com/lampause/lampause/internal/stream/datagram"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/socket"
+	"github.com/lampause/lampause/process/socket/datagram"
 )
 
 // question is what one supervisor asks another: where its virtual address To listens, or, with From, whether it has made
@@ -26,7 +26,7 @@ type question struct {
 type answer struct {
 	At      netip.AddrPort // the real address
 	Outside bool           // of a server that is no part of the job
-	Caller  *stream.Caller
+	Caller  *socket.Caller
 }
 
 // firstUnprivileged is the lowest port that users may listen at.

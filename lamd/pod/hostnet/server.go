@@ -7,20 +7,20 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/netcall"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/intercept/netcall"
+	"github.com/lampause/lampause/process/socket"
 )
 
-// Server serves the socket calls that pod-init intercepts. It answers accept(2) from stream.Queues, which a pod with a network
+// Server serves the socket calls that pod-init intercepts. It answers accept(2) from socket.Queues, which a pod with a network
 // namespace needs, too. Safe for concurrent use.
 type Server struct {
 	*netcall.Server
-	Queues *stream.Queues
+	Queues *socket.Queues
 
 	network *Network
 }
 
-// NewServer returns the server of a pod with a network namespace, whose Queues have to go to the pod's stream.Streams.
+// NewServer returns the server of a pod with a network namespace, whose Queues have to go to the pod's socket.Streams.
 // A Network has its own.
 //
 // Expected errors: EMFILE.
@@ -29,7 +29,7 @@ func NewServer() (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Server{Server: calls, Queues: &stream.Queues{RequestAccepts: calls.RequestAccepts}}, nil
+	return &Server{Server: calls, Queues: &socket.Queues{RequestAccepts: calls.RequestAccepts}}, nil
 }
 
 // Run answers pod-init until ctx ends.

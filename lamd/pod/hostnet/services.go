@@ -30,7 +30,7 @@ func (n *Network) addServices(ports []uint16) {
 }
 
 // reaches reports whether a connection may go to another program at an address of this pod. foreign is that of
-// stream.Hosted.Resolve, which sees only the present host: the services of the first one stay there.
+// socket.Hosted.Resolve, which sees only the present host: the services of the first one stay there.
 func (n *Network) reaches(to netip.AddrPort, foreign bool) bool {
 	a, port := to.Addr(), to.Port()
 	// Under a node's own name, an early client of a batch job is more likely to find another job than its owner's server.

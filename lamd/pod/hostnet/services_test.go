@@ -6,8 +6,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/netcall"
+	"github.com/lampause/lampause/intercept/netcall"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // A server on the loopback is no service of the first host.

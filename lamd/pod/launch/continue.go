@@ -10,15 +10,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Freezer freezes as many of some processes as it can. hung are those that wait in the kernel.
-type Freezer = func(ctx context.Context, pids []int) (frozen []*proc.Frozen, hung []int)
+type Freezer = func(ctx context.Context, pids []int) (frozen []*ptrace.Frozen, hung []int)
 
 const (
 	continueRetry = 20 * time.Millisecond // while the engine holds the ranks
@@ -100,7 +100,7 @@ func (h *Holds) readStop(ctx context.Context) (*stop, error) {
 	defer h.mu.Unlock()
 	for _, pid := range pids[1:] {
 		st, err := procfs.ReadStatus(pid)
-		if err != nil || st.State == 'Z' && proc.Ended(pid) {
+		if err != nil || st.State == 'Z' && ptrace.Ended(pid) {
 			continue
 		}
 		inner := st.NSPid[len(top.NSPid)-1]
@@ -144,13 +144,13 @@ func (s *stop) continueBlockers(ctx context.Context, isServer func(pid int) bool
 func continueAlone(ctx context.Context, pid int) error {
 	ctx, cancel := wait.WithTimeout(ctx, signalTimeout)
 	defer cancel()
-	tracer := proc.NewTracer(nil)
+	tracer := ptrace.NewTracer(nil)
 	defer func() { _ = tracer.Close() }() // nothing is frozen any more
 	f, err := tracer.Freeze(ctx, pid)
 	if err != nil {
 		return err
 	}
-	return errors.Join(proc.Continue(ctx, []*proc.Frozen{f}, func(int) bool { return false }), f.Thaw(context.WithoutCancel(ctx)))
+	return errors.Join(ptrace.Continue(ctx, []*ptrace.Frozen{f}, func(int) bool { return false }), f.Thaw(context.WithoutCancel(ctx)))
 }
 
 // continueAll makes one attempt to end the stop. With patient, a hung process that would notice a SIGCONT prevents that.
@@ -177,7 +177,7 @@ func (h *Holds) continueAll(ctx context.Context, freeze Freezer, patient bool) (
 		delete(s.all, f.PID)
 	}
 	s.continuePlainly()
-	return errors.Join(proc.Continue(ctx, frozen, s.stays), h.end(ctx, s, frozen))
+	return errors.Join(ptrace.Continue(ctx, frozen, s.stays), h.end(ctx, s, frozen))
 }
 
 // fenceAgain repeats the SIGSTOP of a holder that has come while processes were continued.
@@ -191,7 +191,7 @@ func (h *Holds) fenceAgain(ctx context.Context) error {
 }
 
 // end ends a stop whose processes have been continued and are still frozen, unless a holder has come meanwhile.
-func (h *Holds) end(ctx context.Context, s *stop, frozen []*proc.Frozen) error {
+func (h *Holds) end(ctx context.Context, s *stop, frozen []*ptrace.Frozen) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.held() {
@@ -213,9 +213,9 @@ func (h *Holds) end(ctx context.Context, s *stop, frozen []*proc.Frozen) error {
 	return initFailure(err)
 }
 
-func thawAll(ctx context.Context, frozen []*proc.Frozen) error {
+func thawAll(ctx context.Context, frozen []*ptrace.Frozen) error {
 	errs := make([]error, len(frozen))
-	proc.Each(frozen, func(i int, f *proc.Frozen) {
+	ptrace.Each(frozen, func(i int, f *ptrace.Frozen) {
 		if err := f.Thaw(ctx); !errors.Is(err, kernel.ErrGone) {
 			errs[i] = err
 		}
@@ -227,7 +227,7 @@ func thawAll(ctx context.Context, frozen []*proc.Frozen) error {
 // their stop, so that the rollback finds no trace of it.
 //
 // Expected errors: ErrUnleased; those of freeze and of pod-init.
-func (h *Holds) FreezeHeld(ctx context.Context, freeze func() ([]*proc.Frozen, error)) error {
+func (h *Holds) FreezeHeld(ctx context.Context, freeze func() ([]*ptrace.Frozen, error)) error {
 	h.turn.Lock()
 	defer h.turn.Unlock()
 	if h.unleased() {
@@ -246,7 +246,7 @@ func (h *Holds) FreezeHeld(ctx context.Context, freeze func() ([]*proc.Frozen, e
 	}
 	s, err := h.readStop(ctx)
 	if err == nil {
-		err = proc.Continue(ctx, frozen, func(int) bool { return false })
+		err = ptrace.Continue(ctx, frozen, func(int) bool { return false })
 	}
 	if err != nil {
 		return err

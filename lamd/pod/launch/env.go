@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/lampause/lampause/internal/rankenv"
-	"github.com/lampause/lampause/internal/remote"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/rankenv"
+	"github.com/lampause/lampause/mpi/remote"
 )
 
 // pmiFD is the number under which a rank inherits its PMI descriptor.

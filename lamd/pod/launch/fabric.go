@@ -7,11 +7,11 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/lampause/lampause/internal/host/companion"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/rankenv"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/companion"
+	"github.com/lampause/lampause/mpi/mpilib"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 var errNoFabric = errors.New("no library for --fabric")

@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/engine/undo"
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/progress"
-	"github.com/lampause/lampause/internal/rankenv"
-	"github.com/lampause/lampause/internal/scratchdir"
+	"github.com/lampause/lampause/engine/undo"
+	"github.com/lampause/lampause/internal/base/progress"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // Files are the files that are rolled back with the job: all below Dirs. Without Dirs there is no witness.

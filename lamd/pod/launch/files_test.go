@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // What ranks do to files since an epoch is taken back. They are lent no rights: those of root

@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/wait"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Holder names a reason to keep the ranks stopped outside of a checkpoint or recovery.
@@ -121,13 +121,13 @@ var ErrUnleased = fmt.Errorf("the lease of the pod has run out: %w", podapi.ErrR
 
 // Freezing is called before the engine freezes the ranks, and the returned function with what it has frozen. That reports
 // whether they were held meanwhile: an image would keep them stopped, and nothing would continue them.
-func (h *Holds) Freezing() (held func([]*proc.Frozen) bool) {
+func (h *Holds) Freezing() (held func([]*ptrace.Frozen) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.lately = h.stopped; !h.stopped {
 		h.frozen = nil
 	}
-	return func(frozen []*proc.Frozen) bool {
+	return func(frozen []*ptrace.Frozen) bool {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		if h.lately || h.unleased() {
@@ -139,7 +139,7 @@ func (h *Holds) Freezing() (held func([]*proc.Frozen) bool) {
 }
 
 // stoppedAmong returns the processes that will be in a group stop after their thaw.
-func stoppedAmong(frozen []*proc.Frozen) (pids []int) {
+func stoppedAmong(frozen []*ptrace.Frozen) (pids []int) {
 	for _, f := range frozen {
 		if f.GroupStop != 0 || f.StopBy != 0 {
 			pids = append(pids, f.PID)
@@ -151,7 +151,7 @@ func stoppedAmong(frozen []*proc.Frozen) (pids []int) {
 // Release calls release, which lets the frozen processes of a recovery go; with still, it must leave them stopped.
 //
 // Expected errors: those of release and of pod-init.
-func (h *Holds) Release(ctx context.Context, frozen []*proc.Frozen, release func(still bool) error) error {
+func (h *Holds) Release(ctx context.Context, frozen []*ptrace.Frozen, release func(still bool) error) error {
 	h.turn.Lock()
 	defer h.turn.Unlock()
 	defer h.wakeRun()

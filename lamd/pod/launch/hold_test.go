@@ -6,18 +6,18 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // freezeAtOnce stands for an engine that has nothing else to do.
 func freezeAtOnce(t *testing.T) func(func(Freezer) error) error {
 	return func(do func(Freezer) error) error {
-		tracer := proc.NewTracer(nil)
+		tracer := ptrace.NewTracer(nil)
 		defer func() { _ = tracer.Close() }() // nothing is frozen any more
-		return do(func(ctx context.Context, pids []int) (frozen []*proc.Frozen, hung []int) {
+		return do(func(ctx context.Context, pids []int) (frozen []*ptrace.Frozen, hung []int) {
 			for _, pid := range pids {
 				if f, err := tracer.Freeze(ctx, pid); err == nil {
 					frozen = append(frozen, f)
@@ -40,10 +40,10 @@ func spinningRanks(t *testing.T, overdue *atomic.Bool) *Processes {
 // A hold that comes and goes while the engine has the ranks frozen ends after their thaw.
 func TestHoldWithinAFreeze(t *testing.T) {
 	progtest.InNamespace(t, func(t *testing.T) {
-		p, tracer := spinningRanks(t, new(atomic.Bool)), proc.NewTracer(nil)
+		p, tracer := spinningRanks(t, new(atomic.Bool)), ptrace.NewTracer(nil)
 		defer func() { _ = tracer.Close() }() // nothing is frozen any more
 		heldSince := p.Holds.Freezing()
-		var frozen []*proc.Frozen
+		var frozen []*ptrace.Frozen
 		for _, r := range p.Ranks() {
 			f, err := tracer.Freeze(t.Context(), r.PID)
 			formattest.Must(t, err)

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/cpus"
-	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/internal/kernel/cpus"
 	"github.com/lampause/lampause/job"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/cpus"
+	"github.com/lampause/lampause/internal/kernel/cpus"
 	"github.com/lampause/lampause/job"
 )
 

@@ -15,14 +15,14 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/engine/sandbox"
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/engine/sandbox"
+	"github.com/lampause/lampause/intercept/netcall"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/netcall"
-	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/remote"
 	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/mpi/remote"
 )
 
 // initArgs are the arguments of the program that make it pod-init.

@@ -12,10 +12,10 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/check/progtest"
+	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/pid1"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // The test binary is pod-init, too.

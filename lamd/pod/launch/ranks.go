@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 

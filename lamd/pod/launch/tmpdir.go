@@ -5,8 +5,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/lampause/lampause/internal/engine/sandbox"
-	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/engine/sandbox"
+	"github.com/lampause/lampause/internal/api/paths"
 )
 
 // tempBinds returns the mounts of the pod's private temporary directory, and of the stand-in for a $TMPDIR that

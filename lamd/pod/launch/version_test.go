@@ -5,10 +5,10 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
+	"github.com/lampause/lampause/test/formattest"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // A pod does not run without its journal because that is of a newer version.

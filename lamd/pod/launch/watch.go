@@ -11,12 +11,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lampause/lampause/internal/engine/sandbox"
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/engine/sandbox"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/readers"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/readers"
 )
 
 // Watch calls tell for every rank that has ended, once no process reads its output

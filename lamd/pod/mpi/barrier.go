@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/pmi"
+	"github.com/lampause/lampause/mpi/pmi"
 )
 
 // barrierPoll bounds one wait for a barrier; the pod then asks again, so that a

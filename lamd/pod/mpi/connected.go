@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lampause/lampause/intercept/netcall"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/netcall"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 )
 

@@ -9,6 +9,6 @@
 //	finalize.go   the hang in MPI_Finalize under MPICH's own launcher
 //
 // The first three are about MPICH, whose ranks the pods start. Another MPI starts its ranks by
-// its own launcher, which runs inside the job (internal/remote). lamd/pod/DESIGN.md lists
+// its own launcher, which runs inside the job (mpi/remote). lamd/pod/DESIGN.md lists
 // what a new library needs.
 package mpi

@@ -11,11 +11,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Under MPICH's own launcher, the barrier at which MPI_Finalize can hang (see package pmi) is not ours to complete.
@@ -92,7 +92,7 @@ func refuseFlushes(pid int, unread func() map[string]bool) error {
 		return nil
 	}
 	sys := kernel.New(nil)
-	fds, err := proc.DupAll(sys, pid, nil, nums)
+	fds, err := ptrace.DupAll(sys, pid, nil, nums)
 	for _, fd := range fds {
 		data := make([]byte, flushSize+1)
 		if n, _, err := unix.Recvfrom(fd, data, unix.MSG_PEEK|unix.MSG_DONTWAIT); err == nil && n == flushSize && strings.HasPrefix(string(data), flushRequest) {

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // connection returns both ends of a new one, after the first has sent text.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/mpilib"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/pmi"
+	"github.com/lampause/lampause/mpi/mpilib"
+	"github.com/lampause/lampause/mpi/pmi"
 )
 
 // The MPI_Init of Open MPI finds no launcher in a pod and makes its process a job of

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // A process counts from its MPI_Init on, not while the library is only loaded;

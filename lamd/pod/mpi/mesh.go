@@ -7,7 +7,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/pmi"
+	"github.com/lampause/lampause/mpi/pmi"
 )
 
 // MeshPatience is how long MPI_Init may take after the ranks have learned their addresses. After

@@ -9,9 +9,9 @@ import (
 	"sync"
 
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/gate"
 	"github.com/lampause/lampause/lamd/nodelink"
+	"github.com/lampause/lampause/lamd/peer/frames"
 )
 
 // Link is the link of this process' pod (package nodelink). Safe for concurrent
@@ -142,7 +142,7 @@ func (l *Link) Book() []job.PodAddress {
 	return book
 }
 
-// Join implements stream.Hosts.
+// Join implements socket.Hosts.
 //
 // Expected errors: those of frames.Keeper; one that says that the link is not a TAP link (other
 // links are nearly as fast as the hosts' own network).

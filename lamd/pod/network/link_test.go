@@ -7,10 +7,10 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/nodelink"
+	"github.com/lampause/lampause/lamd/peer/frames"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // A link that was cut and connected again knows where the others have moved.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"os"
 
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/lamd/nodelink"
 )
 

@@ -10,10 +10,10 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/nodelink"
+	"github.com/lampause/lampause/lamd/peer/frames"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // That there is no way out is told when somebody wants to get there, not before.

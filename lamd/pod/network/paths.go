@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/internal/lifeline"
+	"github.com/lampause/lampause/lamd/peer/liveness"
 )
 
 // Which pods a pod probes, and when a path counts as silent.
@@ -31,7 +31,7 @@ type paths struct {
 }
 
 func newPaths(self job.PodIndex, n int) *paths {
-	p := &paths{near: lifeline.Near(self, n), known: map[job.PodIndex]*path{}}
+	p := &paths{near: liveness.Near(self, n), known: map[job.PodIndex]*path{}}
 	for _, o := range p.near {
 		p.known[o] = &path{}
 	}

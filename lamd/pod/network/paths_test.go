@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/internal/lifeline"
+	"github.com/lampause/lampause/lamd/peer/liveness"
 )
 
 func TestNear(t *testing.T) {
@@ -20,11 +20,11 @@ func TestNear(t *testing.T) {
 		{2, 4, "[3 0 1]"},
 		{19, 20, "[0 1 3 7 15]"},
 	} {
-		if got := fmt.Sprint(lifeline.Near(c.self, c.n)); got != c.want {
+		if got := fmt.Sprint(liveness.Near(c.self, c.n)); got != c.want {
 			t.Errorf("pod %d of %d asks %s, want %s", c.self, c.n, got, c.want)
 		}
 	}
-	if n := len(lifeline.Near(0, 1000)); n != 10 {
+	if n := len(liveness.Near(0, 1000)); n != 10 {
 		t.Errorf("a pod of 1000 asks %d", n)
 	}
 }
@@ -70,7 +70,7 @@ func TestPaths(t *testing.T) {
 			t.Errorf("%v are silent, and answer", s)
 		}
 	}
-	for _, o := range lifeline.Near(0, n) {
+	for _, o := range liveness.Near(0, n) {
 		down[o] = true
 	}
 	for range 200 {

@@ -16,11 +16,11 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/vishvananda/netlink"
 
-	"github.com/lampause/lampause/internal/check/faketime"
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
-	"github.com/lampause/lampause/pmi"
+	"github.com/lampause/lampause/mpi/pmi"
+	"github.com/lampause/lampause/test/faketime"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // nobody is a number that no process has.

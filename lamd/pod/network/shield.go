@@ -13,11 +13,11 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/nodelink"
-	"github.com/lampause/lampause/pmi"
+	"github.com/lampause/lampause/mpi/pmi"
 )
 
 const (
@@ -74,7 +74,7 @@ func shieldFor(v shieldView) shieldState {
 //
 // Connections to the outside of the job are not shielded: their peers must see them end.
 //
-// Promoted connections pass no rules of the pod. Their guards (stream.Streams.Guard) follow the
+// Promoted connections pass no rules of the pod. Their guards (socket.Streams.Guard) follow the
 // same decisions, but last no longer than the supervisor. Without PMI there are guards only if
 // Ranks.Guarded says so, as they delay every close.
 //
@@ -110,7 +110,7 @@ type Ranks struct {
 	NoRules   bool                          // the pod has no network namespace, and so only guards
 }
 
-// Guards keep promoted connections from ending with their ranks, as stream.Streams do.
+// Guards keep promoted connections from ending with their ranks, as socket.Streams do.
 type Guards interface {
 	Guard(on bool) error
 	Closed() []uint64

@@ -15,10 +15,10 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/vishvananda/netlink"
 
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/pmi"
+	"github.com/lampause/lampause/mpi/pmi"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // TestShieldInTheKernel puts every state of the shield in force and ends

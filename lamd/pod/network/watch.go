@@ -13,11 +13,11 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/internal/lifeline"
 	"github.com/lampause/lampause/lamd/nodelink"
+	"github.com/lampause/lampause/lamd/peer/liveness"
 )
 
 // How often a Watch probes: more often while it is unclear whether a path is silent.
@@ -57,7 +57,7 @@ func NewWatch(l *Link, tell func(podapi.Silence), log zerolog.Logger) *Watch {
 }
 
 // NewHostWatch is NewWatch for a pod in the hosts' network.
-func NewHostWatch(self job.PodAddress, book func() []job.PodAddress, lines *lifeline.Set, tell func(podapi.Silence), log zerolog.Logger) *Watch {
+func NewHostWatch(self job.PodAddress, book func() []job.PodAddress, lines *liveness.Set, tell func(podapi.Silence), log zerolog.Logger) *Watch {
 	var last []job.PodAddress
 	version := 0
 	return &Watch{
@@ -67,13 +67,13 @@ func NewHostWatch(self job.PodAddress, book func() []job.PodAddress, lines *life
 			}
 			return self, last, version
 		},
-		open: func() (prober, error) { return lifeline.NewProber(lines), nil },
+		open: func() (prober, error) { return liveness.NewProber(lines), nil },
 		cure: func() string { return "open all TCP ports between them (firewall?)" },
 		tell: tell, log: log, next: make(chan struct{}),
 	}
 }
 
-// prober is a pinger, or a lifeline.Prober.
+// prober is a pinger, or a liveness.Prober.
 type prober interface {
 	Ping(pod netip.Addr) error
 	Heard() map[netip.Addr]bool

@@ -15,11 +15,11 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/frames"
 	"github.com/lampause/lampause/lamd/nodelink"
+	"github.com/lampause/lampause/lamd/peer/frames"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 // watchPodEnv makes the test binary a pod that watches.

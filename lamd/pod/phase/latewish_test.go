@@ -3,8 +3,8 @@ package phase
 import (
 	"testing"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
 )
 
 // A suspend that was under way for long must not hold ranks that were told to

@@ -11,13 +11,13 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/progress"
-	"github.com/lampause/lampause/internal/state/helper"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/progress"
+	"github.com/lampause/lampause/internal/base/wait"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/helper"
 )
 
 // Work is what the ops do to a pod. They run one at a time.

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/faketime"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/progress"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/progress"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 func TestOpLastsWhileItMakesProgress(t *testing.T) {

@@ -1,7 +1,7 @@
 package phase
 
 import (
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/pause"
 )
 

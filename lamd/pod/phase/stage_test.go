@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/podapi"
 )
 
 // TestWhatMayFollow has every op follow every stage of an attempt. The supervisor asks pause

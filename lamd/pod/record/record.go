@@ -11,10 +11,10 @@ import (
 	"sync"
 	"unicode"
 
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/podapi"
-	"github.com/lampause/lampause/internal/usertext"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/base/usertext"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 )
 

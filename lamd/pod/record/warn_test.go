@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/base/usertext"
 )
 
 func TestWarningsAreBounded(t *testing.T) {

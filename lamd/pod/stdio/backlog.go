@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/job"
 )
 

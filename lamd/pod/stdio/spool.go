@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/engine/pid1"
 )
 
 // Bounds on how much of a stream is kept after its readers have received it.

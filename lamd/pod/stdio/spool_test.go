@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/pid1"
+	"github.com/lampause/lampause/engine/pid1"
 )
 
 // chatter writes n megabytes as rank 0, each of one letter, and waits until all

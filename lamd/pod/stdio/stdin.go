@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/pid1"
-	"github.com/lampause/lampause/internal/podapi"
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 )
 

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // listServers adds the descriptors with which the servers of container images are started again.

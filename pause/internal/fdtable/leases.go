@@ -13,10 +13,10 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // ExclusiveFiles returns the files that a lease forbids us to open.
@@ -114,7 +114,7 @@ func leaseWanted(q *fdkind.Process, then *image.Lease) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	o := &fdkind.Descriptor{Info: info, Dup: func() (int, error) { return proc.Dup(kernel.New(nil), q.PID, q.Frozen, then.FD) }}
+	o := &fdkind.Descriptor{Info: info, Dup: func() (int, error) { return ptrace.Dup(kernel.New(nil), q.PID, q.Frozen, then.FD) }}
 	if err := o.ReadLease(); err != nil {
 		return false, err
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // A file that has lost the name it was opened by is deleted if all its other links are hidden ones, which go away.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // processLocks returns the POSIX locks that the descriptors of a process show, each once: descriptors
@@ -90,7 +90,7 @@ func lockedBy(pid, num int, d *image.Description, l procfs.Lock, live []procfs.L
 		return "", err
 	}
 	l.Ino = d.File.Ino
-	who, err := proc.LockHolder(fd, l, func(x *procfs.Lock) bool {
+	who, err := ptrace.LockHolder(fd, l, func(x *procfs.Lock) bool {
 		return slices.ContainsFunc(live, func(o procfs.Lock) bool {
 			same := o.Kind == x.Kind && o.Overlaps(x)
 			return same && (x.Kind == procfs.LockFlock && o.Ino == l.Ino || o.Start == x.Start && o.End == x.End && o.PID == x.PID)

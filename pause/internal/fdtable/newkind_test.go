@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // ttlKind is made up: an unconnected TCP socket whose only state is its time to live, kept in Path.

@@ -10,11 +10,11 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // Check looks for obstacles to a rollback of the descriptors before anything is changed. pids are all
@@ -121,7 +121,7 @@ func (pl *Plan) NoteSince(kept map[string]bool) {
 
 // Supply gives package process the descriptions that stay and the TCP sockets of back, which may be nil,
 // and frees the names that new sockets need.
-func (pl *Plan) Supply(ctx context.Context, back *stream.Restored) error {
+func (pl *Plan) Supply(ctx context.Context, back *socket.Restored) error {
 	if err := pl.forgetWritten(); err != nil {
 		return err
 	}

@@ -14,15 +14,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/progress"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // Options configures Scan. pause.Config explains the fields.
@@ -34,7 +34,7 @@ type Options struct {
 	HiddenLinks func(open string) uint64
 
 	// ScanTCP, unless nil, makes Set from the descriptors that Scan has listed. The caller closes that set.
-	ScanTCP func([]stream.Process) (*stream.Set, error)
+	ScanTCP func([]socket.Process) (*socket.Set, error)
 }
 
 // Table is the inventory of descriptors of all processes of a pod.
@@ -95,13 +95,13 @@ func (t *Table) scanTCP(obs *tree.Obstacles) (err error) {
 	if t.cfg.ScanTCP == nil {
 		return nil
 	}
-	procs := make([]stream.Process, len(t.Procs))
+	procs := make([]socket.Process, len(t.Procs))
 	for i, p := range t.Procs {
-		list := make([]stream.Descriptor, len(t.byPID[p.PID]))
+		list := make([]socket.Descriptor, len(t.byPID[p.PID]))
 		for k, o := range t.byPID[p.PID] {
-			list[k] = stream.Descriptor{FD: o.Num, Link: o.Link, Flags: o.Info.Flags}
+			list[k] = socket.Descriptor{FD: o.Num, Link: o.Link, Flags: o.Info.Flags}
 		}
-		procs[i] = stream.Process{PID: p.PID, Rank: p.Rank, Frozen: p.Frozen, Descriptors: &list}
+		procs[i] = socket.Process{PID: p.PID, Rank: p.Rank, Frozen: p.Frozen, Descriptors: &list}
 	}
 	if t.Set, err = t.cfg.ScanTCP(procs); err != nil {
 		return err
@@ -219,7 +219,7 @@ func (t *Table) look(p *fdkind.Process, num int) (*fdkind.Descriptor, error) {
 func (t *Table) add(o *fdkind.Descriptor) {
 	t.translate(o)
 	t.resolveName(o)
-	o.Dup = func() (int, error) { return proc.Dup(t.Sys, o.P.PID, o.P.Frozen, o.Num) }
+	o.Dup = func() (int, error) { return ptrace.Dup(t.Sys, o.P.PID, o.P.Frozen, o.Num) }
 	t.Files, t.byNum[[2]int{o.P.PID, o.Num}] = append(t.Files, o), o
 }
 

@@ -13,11 +13,11 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 func must(t *testing.T, err error) {
@@ -35,7 +35,7 @@ func frozenWith(t *testing.T, files ...*os.File) *tree.Process {
 	in, err := cmd.StdinPipe()
 	out, err2 := cmd.StdoutPipe()
 	must(t, errors.Join(err, err2, cmd.Start()))
-	tracer := proc.NewTracer(nil)
+	tracer := ptrace.NewTracer(nil)
 	t.Cleanup(func() { _, _, _ = tracer.Close(), cmd.Process.Kill(), cmd.Wait() })
 	_, err = in.Write([]byte{0})
 	_, err2 = out.Read(make([]byte, 1)) // it has loaded its libraries
@@ -87,7 +87,7 @@ func noFile(string) bool { return false }
 // rollBack returns procs to the epoch, and says which of its descriptions were reused.
 func rollBack(t *testing.T, e *fdkind.Epoch, procs ...*tree.Process) (ours *process.Descriptions, reused []bool) {
 	t.Helper()
-	ctx, frozen := t.Context(), map[*image.Process]*proc.Frozen{}
+	ctx, frozen := t.Context(), map[*image.Process]*ptrace.Frozen{}
 	for _, q := range e.Procs {
 		frozen[q.Image] = q.Frozen
 	}

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/helper"
+	"github.com/lampause/lampause/process/helper"
 )
 
 // Helpers are the open files of Manifest.Helpers, in their order.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/syspath"
+	"github.com/lampause/lampause/internal/files/syspath"
 	"github.com/lampause/lampause/job"
 )
 

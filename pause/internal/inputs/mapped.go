@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // identified is a file that was read, and how it looked then.
@@ -103,7 +103,7 @@ func (x *Cache) Identify(root string, p *image.Process, seen Seen) (exe image.Ma
 
 // FollowCode updates the paths of programs and libraries that the process has kept mapped while they were
 // replaced. Inode numbers are reused, so the build-id in memory has to be that of the epoch, too.
-func (x *Cache) FollowCode(f *proc.Frozen, p *image.Process) error {
+func (x *Cache) FollowCode(f *ptrace.Frozen, p *image.Process) error {
 	live, err := f.Maps()
 	if err != nil {
 		return err

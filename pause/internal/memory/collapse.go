@@ -10,13 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // collapse makes huge pages again of those that were split, while the program runs.
 type collapse struct {
 	q       *space
-	adviser *proc.Adviser
+	adviser *ptrace.Adviser
 	blocks  []kernel.Range
 	uffd    int // a duplicate of the tracker's; -1 without
 
@@ -59,7 +59,7 @@ func (s *Epoch) collapseLater(ctx context.Context, c *Copy) {
 		return
 	}
 	var err error
-	if job.adviser, err = proc.NewAdviser(ctx, q.Frozen); err != nil {
+	if job.adviser, err = ptrace.NewAdviser(ctx, q.Frozen); err != nil {
 		g.Options.Log.Debug().Err(err).Msg("huge pages are not restored")
 		return
 	}

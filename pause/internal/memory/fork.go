@@ -8,10 +8,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/host/oom"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/internal/kernel/oom"
 	"github.com/lampause/lampause/pause/internal/timing"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // tryFork keeps the memory of a process in a fork, so that the program can run on while the image is written from
@@ -23,7 +23,7 @@ func (s *Epoch) tryFork(ctx context.Context, c *Copy) (why string) {
 	case s.Held() != "": // if one process stays frozen, all do
 		return s.Held()
 	case c.of.reaper:
-		return proc.ErrReaper.Error()
+		return ptrace.ErrReaper.Error()
 	case s.pool.Options.Polled.Virtual > 0:
 		return "a fork would count against the limit of virtual memory"
 	case oom.CheckGroup(s.pool.gauge) != nil:
@@ -35,8 +35,8 @@ func (s *Epoch) tryFork(ctx context.Context, c *Copy) (why string) {
 	child, err := c.of.fork(ctx, c)
 	c.times["fork"] = timing.MS(time.Since(begin))
 	if err != nil {
-		if s.budget.give(need); errors.Is(err, proc.ErrReaper) {
-			return proc.ErrReaper.Error()
+		if s.budget.give(need); errors.Is(err, ptrace.ErrReaper) {
+			return ptrace.ErrReaper.Error()
 		}
 		return fmt.Sprintf("no fork: %v", err)
 	}
@@ -45,7 +45,7 @@ func (s *Epoch) tryFork(ctx context.Context, c *Copy) (why string) {
 }
 
 // forkSource returns the source for the pages that child has inherited. It owns child.
-func (c *Copy) forkSource(child *proc.Frozen, inherited []kernel.Range) *source {
+func (c *Copy) forkSource(child *ptrace.Frozen, inherited []kernel.Range) *source {
 	q, src, release := c.of, &source{readers: sourceReaders()}, c.of.KeepTracer()
 	src.read = func(r kernel.Range, dst []byte) error { return child.ReadForce(r.Start, dst) }
 	src.check = func() error {
@@ -73,10 +73,10 @@ func (c *Copy) forkSource(child *proc.Frozen, inherited []kernel.Range) *source 
 // fork makes a frozen copy of the process that c describes, without shared memory: the program would see the
 // copy in the number of attachments of a System V segment, and could not seal a memfd. The copy also lacks
 // memory that is excluded from checkpoints, so the program writes to that memory without copy-on-write faults.
-func (q *space) fork(ctx context.Context, c *Copy) (*proc.Frozen, error) {
+func (q *space) fork(ctx context.Context, c *Copy) (*ptrace.Frozen, error) {
 	apart := kernel.Subtract(c.unkept, c.apart) // the rest has such advice of its own
 	err := advise(ctx, q.Frozen, apart, unix.MADV_DONTFORK)
-	var child *proc.Frozen
+	var child *ptrace.Frozen
 	if err == nil {
 		child, err = q.Frozen.Fork(ctx)
 	}
@@ -102,7 +102,7 @@ func (q *space) fork(ctx context.Context, c *Copy) (*proc.Frozen, error) {
 }
 
 // advise has the process call madvise(2) for each of the ranges.
-func advise(ctx context.Context, f *proc.Frozen, ranges []kernel.Range, how uint64) error {
+func advise(ctx context.Context, f *ptrace.Frozen, ranges []kernel.Range, how uint64) error {
 	if len(ranges) == 0 {
 		return nil
 	}
@@ -116,7 +116,7 @@ func advise(ctx context.Context, f *proc.Frozen, ranges []kernel.Range, how uint
 // checkInherited checks that the child has all memory that is to be copied from
 // it: madvise(2) may have changed that, which a checkpoint does not notice in the
 // stall.
-func checkInherited(child *proc.Frozen, wanted []kernel.Range) error {
+func checkInherited(child *ptrace.Frozen, wanted []kernel.Range) error {
 	maps, err := child.SMaps()
 	if err != nil {
 		return err

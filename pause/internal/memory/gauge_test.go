@@ -5,7 +5,7 @@ import (
 	"testing/fstest"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/faketime"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // TestGauge: what is used counts at once, a new limit after a second, and the end of a group is no lack of memory.

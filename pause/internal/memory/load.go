@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/meter"
+	"github.com/lampause/lampause/internal/base/meter"
 )
 
 // Load reads copies that are in an image into RAM, which checks every page. They are freed with s.

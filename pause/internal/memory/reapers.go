@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // A forked copy is an orphan, and the nearest subreaper above it would become its parent: it would wait for the
@@ -44,7 +44,7 @@ func (q *space) suspendReaper(ctx context.Context) error {
 	pid := b.Call(unix.SYS_GETPID)
 	b.Call(unix.SYS_PRCTL, unix.PR_GET_CHILD_SUBREAPER, flag)
 	raw, err := b.Query(ctx, flag, 4)
-	if errors.Is(err, proc.ErrUnsupported) {
+	if errors.Is(err, ptrace.ErrUnsupported) {
 		return nil // its capture names the reason
 	} else if err != nil {
 		return fmt.Errorf("look for reapers: %w", err)

@@ -8,8 +8,8 @@ import (
 	"os"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // softDirty finds unchanged pages by their soft-dirty bits, which a write sets and /proc/PID/clear_refs
@@ -95,7 +95,7 @@ func (q *space) dirtyPages(pm *os.File, s *scanned) []kernel.Range {
 }
 
 // valid reports whether we were the last to clear the bits. It also proves that a write sets them.
-func (d *softDirty) valid(f *proc.Frozen, pm *os.File) bool {
+func (d *softDirty) valid(f *ptrace.Frozen, pm *os.File) bool {
 	have := make([]byte, len(d.token))
 	if d.token == nil || f.ReadForce(d.tokenAt, have) != nil || !bytes.Equal(have, d.token) {
 		return false
@@ -108,7 +108,7 @@ func (d *softDirty) valid(f *proc.Frozen, pm *os.File) bool {
 
 // clear clears the bits and reports whether they are valid from now on. A valid token stays the same,
 // since a rollback restores that of its epoch.
-func (d *softDirty) clear(f *proc.Frozen) bool {
+func (d *softDirty) clear(f *ptrace.Frozen) bool {
 	if d.token == nil {
 		d.token = []byte(rand.Text())
 	}

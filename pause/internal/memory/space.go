@@ -8,9 +8,9 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // space is the address space of a process.
@@ -19,7 +19,7 @@ type space struct {
 	tracker tracker
 	flags   map[mapKey][]string // VmFlags that were read before
 	flagged struct {
-		from *procfs.Map  // the first of proc.KnownMaps, by which that list is recognised
+		from *procfs.Map  // the first of ptrace.KnownMaps, by which that list is recognised
 		list []procfs.Map // the result of maps for it
 	}
 	// orphaned lists private mappings of deleted files. Their contents exist nowhere else, so all their
@@ -72,7 +72,7 @@ func keyOf(m *procfs.Map) mapKey { return mapKey{m.Range, m.Ino, m.Path, m.Prot,
 // milliseconds per GB) and they rarely change, so they are read only when there is a new mapping. Later
 // madvise(2) calls on a known mapping go unnoticed.
 func (q *space) maps() ([]procfs.Map, error) {
-	list, err := proc.KnownMaps(q.Frozen)
+	list, err := ptrace.KnownMaps(q.Frozen)
 	if err != nil || len(list) == 0 {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (q *space) withFlags(list []procfs.Map) (_ []procfs.Map, err error) {
 
 // Readable returns the pages of a file mapping that exist: the mapping may be
 // longer than the file.
-func Readable(f *proc.Frozen, r kernel.Range) kernel.Range {
+func Readable(f *ptrace.Frozen, r kernel.Range) kernel.Range {
 	one := make([]byte, 1)
 	n := sort.Search(int(r.Len()/pageSize), func(i int) bool {
 		return f.ReadForce(r.Start+uint64(i)*pageSize, one) != nil

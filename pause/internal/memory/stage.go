@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/progress"
 )
 
 // Ranks wait for each other, so work beside them holds up all cores, while work in the stall is shared among the

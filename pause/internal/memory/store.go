@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/meter"
 )
 
 // Shares reports whether the page file of c takes pages from the committed image.

@@ -11,11 +11,11 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/bulk"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/anonmem"
 )
 
-// Bulk is the bulk of a process (package bulk) at one scan. Its pages stay in the process.
+// Bulk is the bulk of a process (package anonmem) at one scan. Its pages stay in the process.
 type Bulk struct {
 	taken
 	Present []kernel.Range
@@ -98,7 +98,7 @@ func (s *Epoch) Still() {
 
 // setAside takes the bulk out of what a scan found.
 func (c *Copy) setAside(im *image.Process, found *scanned) {
-	c.bulk = &Bulk{taken: c.of.lastScan(), Present: kernel.Intersect(found.present, bulk.Ranges(im.Maps))}
+	c.bulk = &Bulk{taken: c.of.lastScan(), Present: kernel.Intersect(found.present, anonmem.Ranges(im.Maps))}
 	found.present = kernel.Subtract(found.present, c.bulk.Present)
 }
 
@@ -125,7 +125,7 @@ func (g *Pool) Survey(ctx context.Context, p *tree.Process, im *image.Process, d
 	if err != nil {
 		return nil, err
 	}
-	b := &Bulk{taken: q.lastScan(), Present: kernel.Intersect(found.present, bulk.Ranges(im.Maps))}
+	b := &Bulk{taken: q.lastScan(), Present: kernel.Intersect(found.present, anonmem.Ranges(im.Maps))}
 	if soft := q.tracker.soft; soft != nil {
 		b.soft, b.layout, b.seed = true, soft.layout, soft.seed
 	}

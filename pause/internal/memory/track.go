@@ -12,8 +12,8 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
-	"github.com/lampause/lampause/internal/state/bulk"
-	"github.com/lampause/lampause/internal/state/placement"
+	"github.com/lampause/lampause/process/anonmem"
+	"github.com/lampause/lampause/process/placement"
 )
 
 // tracker tracks the dirty pages of a process. The kernel write-protects the pages through a
@@ -204,7 +204,7 @@ func (q *space) scanParts(pm *os.File, maps []image.Mapping, categories uint64) 
 		start = end
 		return nil
 	}
-	for _, r := range bulk.Ranges(maps) {
+	for _, r := range anonmem.Ranges(maps) {
 		if err := upTo(r.Start, kernel.PageIsFile|kernel.PageIsPFNZero); err != nil {
 			return nil, err
 		}

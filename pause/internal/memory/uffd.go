@@ -10,8 +10,8 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // track makes sure that writes to the process' private memory are tracked,
@@ -116,7 +116,7 @@ func (q *space) openTracker(ctx context.Context) error {
 	if err := b.Run(ctx); err != nil {
 		return errors.Join(err, twice(func() error { return q.sweep(ctx) }))
 	}
-	fd, err := proc.Dup(sys, q.PID, q.Frozen, int(open.Ret))
+	fd, err := ptrace.Dup(sys, q.PID, q.Frozen, int(open.Ret))
 	b.Call(unix.SYS_CLOSE, uint64(open.Ret))
 	cerr := b.Run(ctx)
 	if cerr != nil {

@@ -13,10 +13,10 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/fdkind"
 	"github.com/lampause/lampause/process/wishes"
 )
 

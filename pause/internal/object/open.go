@@ -9,9 +9,9 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // FromFD takes ownership of a descriptor.
@@ -105,7 +105,7 @@ func Borrow(fd int) (*Access, error) {
 // Mapping is a shared mapping of an object in a frozen process.
 type Mapping struct {
 	*image.Mapping
-	In *proc.Frozen
+	In *ptrace.Frozen
 }
 
 // OpenMapped gives access through mappings.
@@ -121,7 +121,7 @@ func (o *Object) OpenMapped(root string, maps []Mapping) (*Access, error) {
 }
 
 // OpenSegment gives access to the System V segment s through an attachment of its own in f.
-func (o *Object) OpenSegment(ctx context.Context, f *proc.Frozen, s *image.SysVSegment) (*Access, error) {
+func (o *Object) OpenSegment(ctx context.Context, f *ptrace.Frozen, s *image.SysVSegment) (*Access, error) {
 	addr, err := process.AttachSegment(ctx, f, s)
 	if err != nil {
 		return nil, fmt.Errorf("attach segment %d: %w", s.ID, err)

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/placement"
 )
 
 // RollBack puts the contents back to what they were.

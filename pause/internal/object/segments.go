@@ -12,8 +12,8 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/pause/internal/memory"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // segment is a part of an object that a process has mapped: the only way to memory
@@ -21,7 +21,7 @@ import (
 type segment struct {
 	off  kernel.Range // in the object
 	addr uint64
-	f    *proc.Frozen
+	f    *ptrace.Frozen
 	prot uint32
 	disk bool // its pages may be on a disk only
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // checkBack looks for obstacles to a rollback before anything is changed, and adds the ranks that cause
@@ -54,7 +54,7 @@ func (rb *Rollback) hasContainers() bool {
 // checkProcesses finds the processes of the epoch that have ended, lost their terminal, or made another
 // irreversible change since then.
 func (rb *Rollback) checkProcesses(ctx context.Context) {
-	proc.Each(rb.snap.Procs, func(_ int, c *snapshot.Process) {
+	ptrace.Each(rb.snap.Procs, func(_ int, c *snapshot.Process) {
 		q := rb.group.Known(c.PID)
 		if q == nil || q.Frozen == nil {
 			rb.lost.add(c.Rank, fmt.Errorf("process %d has ended since the checkpoint: %w", c.PID, kernel.ErrGone))

@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/object"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // TestMappedAndNotListed: when the descriptors of a process cannot be listed, that is the reason

@@ -9,12 +9,12 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/object"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // filePlan joins the plan for the descriptions with the objects of the epoch.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc/proctree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/proctree"
 )
 
 // groups puts the processes back into their process groups.

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // losses collects the ranks that could not be put back.
@@ -62,7 +62,7 @@ func (l *losses) refusal() error {
 
 // each runs fn for all processes of snap at the same time, and adds the ranks for which it fails.
 func (l *losses) each(snap *snapshot.Snapshot, fn func(c *snapshot.Process) error) {
-	proc.Each(snap.Procs, func(_ int, c *snapshot.Process) {
+	ptrace.Each(snap.Procs, func(_ int, c *snapshot.Process) {
 		if err := fn(c); err != nil {
 			l.add(c.Rank, err)
 		}

@@ -9,12 +9,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/syspath"
+	"github.com/lampause/lampause/internal/files/syspath"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/object"
 	"github.com/lampause/lampause/pause/internal/snapshot"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // rollBackObjects puts shared memory, deleted files and kept files back. When one

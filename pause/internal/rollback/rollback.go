@@ -12,10 +12,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/netnames"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/scratch"
-	"github.com/lampause/lampause/internal/stream"
+	"github.com/lampause/lampause/internal/kernel/netnames"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/inputs"
@@ -24,6 +21,9 @@ import (
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/process/scratch"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // ErrLost means that a rank could not be put back and must be restored from its image.
@@ -115,13 +115,13 @@ func (rb *Rollback) plan(live *fdtable.Table) {
 // are put back; it returns nil without TCP.
 //
 // Expected errors: ErrLost; the ranks that are not in Result.Lost are rolled back then.
-func (rb *Rollback) Run(ctx context.Context, live *fdtable.Table, ahead Loaded, connections func() (*stream.Restored, error), times timing.Parts) (r Result, err error) {
+func (rb *Rollback) Run(ctx context.Context, live *fdtable.Table, ahead Loaded, connections func() (*socket.Restored, error), times timing.Parts) (r Result, err error) {
 	if err := live.EndLeases(); err != nil {
 		return r, err
 	}
 	rb.plan(live)
 	var wg sync.WaitGroup
-	var back *stream.Restored
+	var back *socket.Restored
 	begin := time.Now()
 	wg.Go(func() { back, err = connections() })
 	rb.each(func(j *processRollback) error {
@@ -155,7 +155,7 @@ func (rb *Rollback) Run(ctx context.Context, live *fdtable.Table, ahead Loaded, 
 
 // each runs fn for all jobs of ranks that are not lost, at the same time.
 func (rb *Rollback) each(fn func(j *processRollback) error) {
-	proc.Each(rb.jobs, func(_ int, j *processRollback) {
+	ptrace.Each(rb.jobs, func(_ int, j *processRollback) {
 		if rb.lost.has(j.c.Rank) {
 			return
 		}

@@ -11,10 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/progtest"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/inputs"
 	"github.com/lampause/lampause/pause/internal/memory"
@@ -22,6 +19,9 @@ import (
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/socket"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 func must(t *testing.T, err error) {
@@ -101,8 +101,8 @@ func TestStepsRepeat(t *testing.T) {
 	_, err := rb.Clear(t.Context())
 	must(t, err)
 	files := p.descriptors()
-	var withoutTCP *stream.Restored
-	r, err := rb.Run(t.Context(), files, nil, func() (*stream.Restored, error) { return withoutTCP, nil }, timing.Parts{})
+	var withoutTCP *socket.Restored
+	r, err := rb.Run(t.Context(), files, nil, func() (*socket.Restored, error) { return withoutTCP, nil }, timing.Parts{})
 	files.Close()
 	must(t, err)
 	if said := p.run(unix.SIGUSR1); said != "old" || r.Bytes == 0 {

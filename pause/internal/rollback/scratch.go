@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/scratch"
+	"github.com/lampause/lampause/process/scratch"
 )
 
 // selectPlaces finds the places that are rolled back: all in Options.Own, and elsewhere those that the job has

@@ -7,17 +7,17 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/restore"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/process/restore"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // settle puts everything back that comes after the mappings. Ranks share descriptions, so if one rank
 // is lost before the descriptions are restored, all are.
-func (rb *Rollback) settle(ctx context.Context, back *stream.Restored, times timing.Parts) ([]job.Note, error) {
+func (rb *Rollback) settle(ctx context.Context, back *socket.Restored, times timing.Parts) ([]job.Note, error) {
 	if len(rb.lost.ranks) > 0 {
 		rb.lost.all(rb.snap, errors.New("it does not go back without the others"))
 		return nil, nil
@@ -36,7 +36,7 @@ func (rb *Rollback) settle(ctx context.Context, back *stream.Restored, times tim
 type survivors struct {
 	rb        *Rollback
 	plan      *filePlan
-	back      *stream.Restored // nil without TCP
+	back      *socket.Restored // nil without TCP
 	finishing time.Time        // when FinishProcesses began
 }
 
@@ -62,14 +62,14 @@ func (t *survivors) restore(ctx context.Context) error {
 	return err
 }
 
-func (t *survivors) Inside(_ context.Context, fn func(*proc.Frozen) error) error {
+func (t *survivors) Inside(_ context.Context, fn func(*ptrace.Frozen) error) error {
 	if procs := t.rb.group.List(); len(procs) > 0 && procs[0].Frozen != nil {
 		return fn(procs[0].Frozen)
 	}
 	return nil
 }
 
-func (t *survivors) Each(_ context.Context, fn func(*proc.Frozen, *image.Process) error) error {
+func (t *survivors) Each(_ context.Context, fn func(*ptrace.Frozen, *image.Process) error) error {
 	t.rb.each(func(j *processRollback) error { return fn(j.p.Frozen, &j.c.Image) })
 	return nil
 }
@@ -85,7 +85,7 @@ func (t *survivors) PrepareProcesses(ctx context.Context) error {
 func (t *survivors) FinishObjects(ctx context.Context) error {
 	rb := t.rb
 	if want := rb.snap.Shared.SysV; want != nil { // contents of segments follow with the other objects
-		err := t.Inside(ctx, func(f *proc.Frozen) error {
+		err := t.Inside(ctx, func(f *ptrace.Frozen) error {
 			live, err := f.ReadSysV(ctx)
 			if err != nil {
 				return fmt.Errorf("system V objects: %w", err)

@@ -11,18 +11,18 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/state/identity"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/object"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/identity"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // Adopt builds the snapshot of a pod that was rebuilt from r; built says that it
 // has not run since.
-func Adopt(g *tree.Tree, r *image.Reader, rec *stream.Record, built bool) (*Snapshot, error) {
+func Adopt(g *tree.Tree, r *image.Reader, rec *socket.Record, built bool) (*Snapshot, error) {
 	m := r.Manifest()
 	identity.Complete(m)
 	s := &Snapshot{Tree: g, Memory: &memory.Epoch{}, Shared: *m, Record: rec, inputs: m.Inputs}

@@ -7,17 +7,17 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lampause/lampause/internal/fileid"
+	"github.com/lampause/lampause/internal/files/fileid"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/ptrace"
+	"github.com/lampause/lampause/process/scratch"
 )
 
 // Options say which files and how much memory a capture keeps. pause.Config explains the fields.
@@ -48,7 +48,7 @@ func (s *Snapshot) CaptureSend(ctx context.Context, files *fdtable.Table, o Opti
 	}
 	s.Shared.Containers, s.root = s.Tree.Containers.Containers, s.Tree.Containers.Root
 	s.Procs = make([]*Process, len(procs))
-	eg := proc.NewGroup()
+	eg := ptrace.NewGroup()
 	var mu sync.Mutex // guards obs and times
 	if files.Set != nil {
 		eg.Go(func() error {

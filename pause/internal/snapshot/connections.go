@@ -9,12 +9,12 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // Pair completes the connections with what their other ends had received, once.
-func (s *Snapshot) Pair(peers []stream.Mark) error {
+func (s *Snapshot) Pair(peers []socket.Mark) error {
 	if s.Record == nil || s.paired {
 		return nil
 	}
@@ -28,7 +28,7 @@ func (s *Snapshot) Pair(peers []stream.Mark) error {
 
 // refusalOf turns a refusal of the streams into ours.
 func refusalOf(err error) error {
-	var s *stream.Refusal
+	var s *socket.Refusal
 	if !errors.As(err, &s) {
 		return err
 	}
@@ -41,7 +41,7 @@ func refusalOf(err error) error {
 
 // describeStreams fills the TCP ends in, once they are trimmed.
 func (s *Snapshot) describeStreams() {
-	byCookie := map[uint64]stream.End{}
+	byCookie := map[uint64]socket.End{}
 	for _, e := range s.Record.Ends {
 		byCookie[e.TCP.Cookie] = e
 	}
@@ -74,7 +74,7 @@ func (s *Snapshot) adoptStreams() {
 
 // Follow records the state of the connections after a rollback. The argument has the same ends as
 // s.record, in the same order, with their new identities.
-func (s *Snapshot) Follow(now *stream.Record) {
+func (s *Snapshot) Follow(now *socket.Record) {
 	ends := make(map[uint64]*image.TCPEnd, len(now.Ends))
 	for i, e := range s.Record.Ends {
 		ends[e.TCP.Cookie] = now.Ends[i].TCP
@@ -97,7 +97,7 @@ func (s *Snapshot) ResetSockets() []string {
 		}
 		name := strings.ReplaceAll(cmp.Or(string(u.Remote), string(u.Name)), "\x00", "@")
 		if name != "" && !strings.HasPrefix(name, "@lampause.") { // our library asks its supervisor again
-			notes = append(notes, stream.ResetWarning(strconv.Quote(name)))
+			notes = append(notes, socket.ResetWarning(strconv.Quote(name)))
 		}
 	}
 	slices.Sort(notes)

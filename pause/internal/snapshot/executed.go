@@ -10,7 +10,7 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/fdkind"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // An executable that was deleted or replaced while it runs becomes an object, which its processes map. It cannot

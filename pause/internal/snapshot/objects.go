@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/object"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // objectsOfDescriptions makes objects of the open files that have no name, or that live in memory only.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/placement"
 )
 
 // notePlacement records the NUMA nodes of a process that is captured.

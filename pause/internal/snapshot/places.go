@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/unmapped"
+	"github.com/lampause/lampause/internal/files/unmapped"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // capturePlaces notes what the processes use in temporary directories: files,

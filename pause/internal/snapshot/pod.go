@@ -14,16 +14,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/fileid"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/state/identity"
-	"github.com/lampause/lampause/internal/syspath"
+	"github.com/lampause/lampause/internal/files/fileid"
+	"github.com/lampause/lampause/internal/files/syspath"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/object"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/identity"
 )
 
 // podCapture is the part of one checkpoint that belongs to no single process: shared memory, files

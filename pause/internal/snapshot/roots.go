@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // checkRoots finds chroot(2) directories that a restart would not find, and state that cannot be kept

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/fdtable"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // journals returns the suffixes of the files that SQLite keeps beside a database. A journal begun after

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/fdtable"
+	"github.com/lampause/lampause/process/fdkind"
 )
 
 // TestKeepFilesAbsent: each journal that is not there is noted, whatever the

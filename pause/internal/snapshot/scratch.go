@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/state/fdkind"
-	"github.com/lampause/lampause/internal/state/scratch"
 	"github.com/lampause/lampause/pause/internal/object"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/process/scratch"
 )
 
 // findScratch adds the job's scratch files outside of Options.Own to places, with the directories above them.

@@ -11,12 +11,12 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/scratch"
-	"github.com/lampause/lampause/internal/stream"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/object"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/scratch"
+	"github.com/lampause/lampause/process/socket"
 )
 
 // Snapshot is the state of all processes of a pod at an epoch. Set Tree and Memory, and call CaptureSend.
@@ -28,7 +28,7 @@ type Snapshot struct {
 	Objects []*object.Object
 	Scratch *scratch.Set   // may be nil
 	Shared  image.Manifest // descriptions, places and all else but processes, objects and inputs
-	Record  *stream.Record // nil without TCP
+	Record  *socket.Record // nil without TCP
 	paired  bool           // Record was completed by Pair
 	root    string         // the pod's file tree, if there are containers
 	births  births

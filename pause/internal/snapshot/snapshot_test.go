@@ -10,13 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
-	"github.com/lampause/lampause/internal/check/progtest"
-	"github.com/lampause/lampause/internal/state/fdkind"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/inputs"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/timing"
 	"github.com/lampause/lampause/pause/internal/tree"
+	"github.com/lampause/lampause/process/fdkind"
+	"github.com/lampause/lampause/test/progtest"
 )
 
 func must(t *testing.T, err error) {

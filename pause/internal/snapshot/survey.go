@@ -8,11 +8,11 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/placement"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
 	"github.com/lampause/lampause/pause/internal/tree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/placement"
 )
 
 // Survey describes frozen processes as far as a standby needs it, and scans their bulk, which it returns by
@@ -75,7 +75,7 @@ func (s *Snapshot) Bulk() map[int]*memory.Bulk {
 	return all
 }
 
-// Shape returns what bulk.Outline says of the processes.
+// Shape returns what anonmem.Outline says of the processes.
 func (s *Snapshot) Shape() (_ *image.Manifest, err error) {
 	m := &image.Manifest{Clock: s.Shared.Clock, Containers: s.Shared.Containers, Ranks: map[job.Rank]int{}}
 	for _, c := range s.Procs {

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // maxTracers leaves room below the 10,000 threads at which the Go runtime ends the process.
@@ -30,7 +30,7 @@ func readCapacity(tracers int) *capacity {
 	}
 	// The rest is for the threads that the runtime starts while others are in system calls.
 	free, limit := countFreeThreads()
-	if most := uint64(int64(tracers) + max(0, free/2-4, free-int64(proc.Concurrency()))); most < c.most {
+	if most := uint64(int64(tracers) + max(0, free/2-4, free-int64(ptrace.Concurrency()))); most < c.most {
 		c.most, c.advice = most, fmt.Sprintf("it takes a thread for each, so raise %s", limit)
 	}
 	return c

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/state/container"
+	"github.com/lampause/lampause/process/container"
 )
 
 // Outer returns the parent of the first rank. It is outside of all containers of the pod.

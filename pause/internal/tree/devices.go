@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/devices"
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // checkPinned refuses processes whose memory a device may write: that leaves no mark on a page that was pinned
@@ -20,13 +20,13 @@ func checkPinned(procs []*Process, obs *Obstacles) error {
 
 // Unpinned returns nil if no device can write to the memory of q.
 //
-// Expected errors: proc.ErrUnsupported; those of reading /proc, but not that q has ended.
+// Expected errors: ptrace.ErrUnsupported; those of reading /proc, but not that q has ended.
 func (q *Process) Unpinned() error {
 	switch kB, err := devices.Pinned(q.PID); {
 	case errors.Is(err, os.ErrNotExist), errors.Is(err, unix.ESRCH):
 		return nil
 	case kB > 0:
-		return proc.Unsupported(fmt.Sprintf("pinned memory is not supported: a device, such as an RDMA adapter, can write to %d kB (VmPin)", kB))
+		return ptrace.Unsupported(fmt.Sprintf("pinned memory is not supported: a device, such as an RDMA adapter, can write to %d kB (VmPin)", kB))
 	default:
 		return err
 	}
@@ -48,7 +48,7 @@ func (g *Tree) CloseRDMA(ctx context.Context) error {
 
 // closeRDMA drops every reference of one process. With the last, the kernel destroys the queue pairs and unpins
 // the memory before the call returns.
-func closeRDMA(ctx context.Context, f *proc.Frozen) error {
+func closeRDMA(ctx context.Context, f *ptrace.Frozen) error {
 	open, err := devices.Open(f.PID, devices.IsRDMA)
 	if err != nil {
 		return err

@@ -11,12 +11,12 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/progress"
-	"github.com/lampause/lampause/internal/state/container"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/container"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // StopLimit is how long all ranks may stay frozen without progress, because one process does not stop: it
@@ -60,7 +60,7 @@ func (g *Tree) Freeze(ctx context.Context, limit time.Duration) (gone []job.Rank
 		}
 		err = errors.Join(err, g.Thaw(context.WithoutCancel(ctx)))
 		for pid, p := range g.procs {
-			if g.room.exceeded() && (known[pid] == nil || proc.Ended(pid)) {
+			if g.room.exceeded() && (known[pid] == nil || ptrace.Ended(pid)) {
 				g.Forget(p) // its tracer counts against the limits of the job
 			}
 		}
@@ -98,7 +98,7 @@ func (g *Tree) freezeTree(ctx context.Context, rank job.Rank, pid, parent int) e
 	}
 	var mu sync.Mutex // guards p
 	err := eachChild(func() ([]int, error) { return procfs.Children(pid) }, func(kid int) (err error) {
-		ended := proc.Ended(kid)
+		ended := ptrace.Ended(kid)
 		server := !ended && container.IsServer(kid)
 		if !ended && !server {
 			err = g.freezeTree(ctx, rank, kid, pid)
@@ -129,7 +129,7 @@ func eachChild(list func() ([]int, error), freeze func(pid int) error) error {
 			return err
 		}
 		before := len(seen)
-		eg := proc.NewGroup()
+		eg := ptrace.NewGroup()
 		for _, kid := range kids {
 			if !seen[kid] {
 				seen[kid] = true
@@ -175,7 +175,7 @@ func (g *Tree) Holds() bool {
 // processes that did not stop within StopLimit.
 //
 // Precondition: none of them is frozen.
-func (g *Tree) FreezeEach(ctx context.Context, pids []int) (frozen []*proc.Frozen, hung []int) {
+func (g *Tree) FreezeEach(ctx context.Context, pids []int) (frozen []*ptrace.Frozen, hung []int) {
 	for _, p := range g.procs {
 		if p.passing && !slices.Contains(pids, p.PID) {
 			g.Forget(p)
@@ -185,7 +185,7 @@ func (g *Tree) FreezeEach(ctx context.Context, pids []int) (frozen []*proc.Froze
 	defer cancel()
 	room := readCapacity(countLive(g.procs))
 	var mu sync.Mutex // guards the results
-	proc.Each(pids, func(_ int, pid int) {
+	ptrace.Each(pids, func(_ int, pid int) {
 		if room.admit() != nil {
 			return
 		}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/lampause/lampause/internal/proc"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Refusal is the error of a checkpoint that cannot be carried out. The ranks stay as they were, running
@@ -43,12 +43,12 @@ func (o *Obstacles) AddRetry(p *Process, format string, a ...any) {
 	o.Retry = retry
 }
 
-// Unsupported records err as an obstacle if it is proc.ErrUnsupported, and returns any other error.
+// Unsupported records err as an obstacle if it is ptrace.ErrUnsupported, and returns any other error.
 func (o *Obstacles) Unsupported(p *Process, err error) error {
-	if !errors.Is(err, proc.ErrUnsupported) {
+	if !errors.Is(err, ptrace.ErrUnsupported) {
 		return err
 	}
-	if why := proc.Unsupported(""); errors.As(err, &why) {
+	if why := ptrace.Unsupported(""); errors.As(err, &why) {
 		err = why
 	}
 	o.Add(p, "%v", err)

@@ -12,8 +12,8 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Stream identifies a file that a rank was given from outside.
@@ -52,7 +52,7 @@ func (g *Tree) isRank(pid int) bool {
 // freezeOrphans follows the freeze of the ranks.
 func (g *Tree) freezeOrphans(ctx context.Context) error {
 	return eachChild(g.orphans, func(pid int) error {
-		if proc.Ended(pid) || g.isSnapshot(pid) {
+		if ptrace.Ended(pid) || g.isSnapshot(pid) {
 			return nil
 		}
 		rank := g.rankOfOrphan(pid)

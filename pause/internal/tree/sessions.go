@@ -5,8 +5,8 @@ import (
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc/proctree"
 	"github.com/lampause/lampause/process"
+	"github.com/lampause/lampause/process/proctree"
 )
 
 // checkSessions finds a process that a restart could not give both its parent and its session.

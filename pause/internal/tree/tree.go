@@ -20,9 +20,9 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/proc"
-	"github.com/lampause/lampause/internal/state/container"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/container"
+	"github.com/lampause/lampause/process/ptrace"
 )
 
 // Process is a process of the pod: a rank, or a descendant of one that may have lost its parent.
@@ -31,9 +31,9 @@ type Process struct {
 	PID    int  // ours
 	Parent int  // pid of the parent within the pod, 0 for a rank or an orphan
 	Orphan bool // init has adopted it
-	Tracer *proc.Tracer
-	Frozen *proc.Frozen // nil while it runs
-	Kin    bool         // it was forked by another process of the pod, or forked one
+	Tracer *ptrace.Tracer
+	Frozen *ptrace.Frozen // nil while it runs
+	Kin    bool           // it was forked by another process of the pod, or forked one
 
 	servers    []container.Process // children that are left running
 	hasZombies bool
@@ -68,7 +68,7 @@ type Tree struct {
 
 // New returns a tree without ranks. With fatal, the kernel kills frozen processes if the caller exits.
 func New(sys *kernel.Sys, fatal bool) *Tree {
-	return &Tree{sys: sys, fatal: fatal, turns: make(chan struct{}, proc.Concurrency()), procs: map[int]*Process{}}
+	return &Tree{sys: sys, fatal: fatal, turns: make(chan struct{}, ptrace.Concurrency()), procs: map[int]*Process{}}
 }
 
 // SetRanks replaces the ranks; tracers of processes that are no longer known
@@ -136,7 +136,7 @@ func (g *Tree) PIDs() []int {
 func (g *Tree) Each(ctx context.Context, fn func(ctx context.Context, p *Process) error) error {
 	procs := slices.DeleteFunc(g.List(), func(p *Process) bool { return p.Frozen == nil })
 	errs := make([]error, len(procs))
-	proc.Each(procs, func(i int, p *Process) {
+	ptrace.Each(procs, func(i int, p *Process) {
 		if err := fn(ctx, p); err != nil {
 			errs[i] = fmt.Errorf("rank %d: %w", p.Rank, err)
 		}
@@ -150,7 +150,7 @@ func (g *Tree) process(rank job.Rank, pid, parent int) *Process {
 	defer g.mu.Unlock()
 	p := g.procs[pid]
 	if p == nil {
-		p = &Process{Rank: rank, PID: pid, Tracer: proc.NewTracer(g.sys)}
+		p = &Process{Rank: rank, PID: pid, Tracer: ptrace.NewTracer(g.sys)}
 		p.Tracer.Fatal = g.fatal
 		g.procs[pid] = p
 	}
@@ -239,7 +239,7 @@ func (g *Tree) InnerPIDs() (map[int]int, error) {
 // eachFrozen runs fn for all frozen processes at the same time. A process that was killed meanwhile
 // is no error: the next step reports the loss.
 func (g *Tree) eachFrozen(fn func(q *Process) error) error {
-	eg := proc.NewGroup()
+	eg := ptrace.NewGroup()
 	for _, q := range g.List() {
 		if q.Frozen == nil {
 			continue

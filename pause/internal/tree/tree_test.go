@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/progress"
 	"github.com/lampause/lampause/job"
 )
 

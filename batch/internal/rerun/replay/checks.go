@@ -4,7 +4,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/lampause/lampause/internal/aside"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/rerun/shell"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
 )
 

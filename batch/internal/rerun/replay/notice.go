@@ -5,7 +5,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/base/statefile"
 )
 
 // The next run may empty the job's output and then end before it calls lam, as with mkdir under set -e. So a notice

@@ -7,7 +7,7 @@ import (
 	"hash/fnv"
 	"os"
 
-	"github.com/lampause/lampause/internal/writelog"
+	"github.com/lampause/lampause/internal/files/writelog"
 	"github.com/lampause/lampause/job"
 )
 

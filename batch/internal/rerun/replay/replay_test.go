@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/rerun/shell"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/check/formattest"
-	"github.com/lampause/lampause/internal/writelog"
+	"github.com/lampause/lampause/internal/files/aside"
+	"github.com/lampause/lampause/internal/files/writelog"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 // story plays a job. It is its own Script.

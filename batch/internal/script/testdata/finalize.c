@@ -1,5 +1,5 @@
 // Two ranks meet outside of MPI before they finalize. Under hydra and over TCP, also without lampause, MPICH 4.0 hangs
-// if one finalizes while the other is still in its last call (pmi/doc.go).
+// if one finalizes while the other is still in its last call (mpi/pmi/doc.go).
 #include <fcntl.h>
 #include <mpi.h>
 #include <unistd.h>

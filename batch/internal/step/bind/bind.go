@@ -11,7 +11,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/step/layout"
 	"github.com/lampause/lampause/batch/internal/step/options"
 	"github.com/lampause/lampause/batch/internal/step/site"
-	"github.com/lampause/lampause/internal/cpus"
+	"github.com/lampause/lampause/internal/kernel/cpus"
 	"github.com/lampause/lampause/job"
 )
 

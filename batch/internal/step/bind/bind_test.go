@@ -10,7 +10,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/step/layout"
 	"github.com/lampause/lampause/batch/internal/step/options"
 	"github.com/lampause/lampause/batch/internal/step/site"
-	"github.com/lampause/lampause/internal/cpus"
+	"github.com/lampause/lampause/internal/kernel/cpus"
 )
 
 // machine has two sockets with two cores each. CPUs N and N+4 share a core.

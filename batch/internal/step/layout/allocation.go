@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/internal/api/hostfile"
 )
 
 // Node is what a job has of a node.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/step/options"
 	"github.com/lampause/lampause/batch/internal/step/site"
-	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/internal/api/hostfile"
 )
 
 // request is for a job whose nodes differ, which the test against Slurm does not have.

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/rankenv"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/base/usertext"
+	"github.com/lampause/lampause/mpi/mpilib"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // Protocol is how an MPI library finds the other ranks.

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/pmi"
+	"github.com/lampause/lampause/mpi/pmi"
 )
 
 // types are the values of --mpi. That of PMIx may have a version, as in pmix_v4.

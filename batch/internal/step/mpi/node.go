@@ -14,7 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/pmi"
+	"github.com/lampause/lampause/mpi/pmi"
 )
 
 // Node serves the tasks of one node, for as long as its process lasts. A nil Node serves nothing.

@@ -15,9 +15,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lampause/lampause/internal/mpilib"
-	"github.com/lampause/lampause/internal/rankenv"
-	"github.com/lampause/lampause/internal/remote"
+	"github.com/lampause/lampause/mpi/mpilib"
+	"github.com/lampause/lampause/mpi/rankenv"
+	"github.com/lampause/lampause/mpi/remote"
 )
 
 // placeholder is the shell script that the launcher runs for a task. It prints, in one write, the variables

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/lampause/lampause/internal/remote"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/base/usertext"
+	"github.com/lampause/lampause/mpi/remote"
 )
 
 // Conn is srun's connection to an agent.

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/step/mpi"
-	"github.com/lampause/lampause/internal/cpus"
+	"github.com/lampause/lampause/internal/kernel/cpus"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 

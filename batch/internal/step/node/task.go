@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/step/bind"
-	"github.com/lampause/lampause/internal/cpus"
-	"github.com/lampause/lampause/internal/host/limits"
+	"github.com/lampause/lampause/internal/kernel/cpus"
+	"github.com/lampause/lampause/internal/kernel/limits"
 	"github.com/lampause/lampause/job"
 )
 

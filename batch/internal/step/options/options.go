@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/step/site"
-	"github.com/lampause/lampause/internal/rankenv"
+	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // Options is what a call of srun asks for. A zero value means that the option was not given.

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/hostfile"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/internal/api/hostfile"
+	"github.com/lampause/lampause/internal/base/usertext"
 )
 
 // maxNumber bounds counts, so that their products fit an int and lists of tasks fit the memory.

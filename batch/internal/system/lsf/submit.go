@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/host/statefile"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/internal/usertext"
 )
 
 // The options of bsub that take no value. Source: bsub of LSF 10.1 and of volclava.

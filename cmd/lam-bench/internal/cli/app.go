@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/cli/cmdline"
 )
 
 // App is one invocation of lam-bench.

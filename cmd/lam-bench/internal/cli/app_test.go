@@ -5,8 +5,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/api/paths"
 )
 
 // lam runs a command line in this process, with a cluster's directories at runtime.

@@ -17,11 +17,11 @@ import (
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/bench/eval"
 	"github.com/lampause/lampause/bench/report"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/host/version"
-	"github.com/lampause/lampause/internal/mpilib/mpich"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/base/version"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/local"
+	"github.com/lampause/lampause/lamd/boot/local"
+	"github.com/lampause/lampause/mpi/mpilib/mpich"
 )
 
 const benchLong = `Measure NAS programs under their MPI's own launcher, under lampause, with one checkpoint,

@@ -7,7 +7,7 @@ import (
 
 	"github.com/lampause/lampause/bench/eval"
 	"github.com/lampause/lampause/bench/report"
-	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/cli/cmdline"
 )
 
 func newBenchCompare(p printer) *cobra.Command {

@@ -12,7 +12,7 @@ import (
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/bench/eval"
 	"github.com/lampause/lampause/bench/report"
-	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/job"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/bench/scale"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/cli/cmdline"
 )
 
 // TestBenchScaleFromAFile: what one run prints as JSON is enough for the next, whose table says what it is.

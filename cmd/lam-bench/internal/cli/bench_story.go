@@ -14,9 +14,9 @@ import (
 
 	"github.com/lampause/lampause/bench"
 	"github.com/lampause/lampause/bench/story"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/host/statefile"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/lampause/lampause/bench/story"
-	"github.com/lampause/lampause/internal/check/formattest"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/formattest"
 )
 
 func TestBenchFileVersions(t *testing.T) {

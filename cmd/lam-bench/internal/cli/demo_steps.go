@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/bench"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/usertext"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/base/usertext"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 )
 

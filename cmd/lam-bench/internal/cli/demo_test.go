@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/paths"
 	"github.com/lampause/lampause/job"
 )
 

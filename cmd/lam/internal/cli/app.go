@@ -13,7 +13,7 @@ package cli
 import (
 	"context"
 
-	"github.com/lampause/lampause/internal/cmdline"
+	"github.com/lampause/lampause/cli/cmdline"
 )
 
 // App is one invocation of lam.

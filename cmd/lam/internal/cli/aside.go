@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/engine/undo"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/engine/undo"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )

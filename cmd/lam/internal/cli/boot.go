@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/hosts"
-	"github.com/lampause/lampause/lamd/local"
+	"github.com/lampause/lampause/lamd/boot/hosts"
+	"github.com/lampause/lampause/lamd/boot/local"
 )
 
 const bootLong = `Start a cluster, and return when all nodes are alive. It runs until "lam halt". A job

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/doctor"
-	"github.com/lampause/lampause/internal/host/version"
-	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/paths"
+	"github.com/lampause/lampause/internal/base/version"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/doctor"
 )
 
 // testApp returns an App that writes to the two buffers.

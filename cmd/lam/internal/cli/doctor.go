@@ -14,13 +14,13 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/lampause/lampause/batch"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/doctor"
-	"github.com/lampause/lampause/internal/doctor/selftest"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/cli/selftest"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/journal/trial"
-	"github.com/lampause/lampause/lamd/hosts"
-	"github.com/lampause/lampause/lamd/local"
+	"github.com/lampause/lampause/lamd/boot/hosts"
+	"github.com/lampause/lampause/lamd/boot/local"
+	"github.com/lampause/lampause/lamd/doctor"
 )
 
 // exitUnhealthy is the exit code of a doctor that found something missing.

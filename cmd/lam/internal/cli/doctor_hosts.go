@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/doctor"
+	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/hosts"
+	"github.com/lampause/lampause/lamd/boot/hosts"
+	"github.com/lampause/lampause/lamd/doctor"
 )
 
 // hostGroup is a line of the table: hosts with the same finding.

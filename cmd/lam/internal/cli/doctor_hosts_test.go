@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/lampause/lampause/internal/doctor"
-	"github.com/lampause/lampause/lamd/hosts"
+	"github.com/lampause/lampause/lamd/boot/hosts"
+	"github.com/lampause/lampause/lamd/doctor"
 )
 
 // What is well takes one line, whatever the figures; what is not has one for each fault.

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/doctor/selftest"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/cli/selftest"
 )
 
 // stageSubmit is the stage that submits the test jobs.

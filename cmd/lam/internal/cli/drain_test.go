@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/controltest"
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/controltest"
 )
 
 // TestParseBy: a time of day is the next one, in the time zone of who asks.

@@ -10,14 +10,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/host/version"
-	"github.com/lampause/lampause/internal/hostfile"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/api/hostfile"
+	"github.com/lampause/lampause/internal/base/usertext"
+	"github.com/lampause/lampause/internal/base/version"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/hosts"
-	"github.com/lampause/lampause/lamd/local"
-	"github.com/lampause/lampause/lamd/nodeapi"
+	"github.com/lampause/lampause/lamd/boot/hosts"
+	"github.com/lampause/lampause/lamd/boot/local"
+	"github.com/lampause/lampause/lamd/peer/nodeapi"
 )
 
 // hostFlags name the hosts of a cluster, and how they are reached.

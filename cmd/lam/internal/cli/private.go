@@ -17,18 +17,18 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/host/version"
-	"github.com/lampause/lampause/internal/hostfile"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/hostfile"
+	"github.com/lampause/lampause/internal/api/paths"
+	"github.com/lampause/lampause/internal/api/private"
+	"github.com/lampause/lampause/internal/base/usertext"
+	"github.com/lampause/lampause/internal/base/version"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/paths"
-	"github.com/lampause/lampause/internal/private"
-	"github.com/lampause/lampause/internal/usertext"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/hosts"
-	"github.com/lampause/lampause/lamd/local"
+	"github.com/lampause/lampause/lamd/boot/hosts"
+	"github.com/lampause/lampause/lamd/boot/local"
 )
 
 func newPrivate(a *App) *cobra.Command {

@@ -12,14 +12,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/cmdline/fileflags"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/state/helper"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/cli/cmdline/fileflags"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpirun"
+	"github.com/lampause/lampause/process/helper"
 )
 
 const restartLong = `Resume a stopped job from its newest checkpoint, or from EPOCH. This also works after a

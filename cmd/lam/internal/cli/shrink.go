@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/control"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/local"
+	"github.com/lampause/lampause/lamd/boot/local"
 )
 
 const shrinkLong = `Take hosts out of a running cluster. Their ranks move first, as with "lam drain", and

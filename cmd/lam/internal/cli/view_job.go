@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/batch"
-	"github.com/lampause/lampause/internal/apierror"
-	"github.com/lampause/lampause/internal/aside"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/usertext"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/api/apierror"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/base/usertext"
+	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
 )
 

@@ -14,11 +14,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/lampause/lampause/internal/check/controltest"
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/internal/control"
-	"github.com/lampause/lampause/internal/paths"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/api/paths"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/test/controltest"
 )
 
 // updateGolden rewrites testdata instead of comparing.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/lampause/lampause/internal/cmdline"
-	"github.com/lampause/lampause/web"
+	"github.com/lampause/lampause/cli/cmdline"
+	"github.com/lampause/lampause/cli/web"
 )
 
 const webLong = `Serve a live, read-only page with the nodes, checkpoints, recoveries and output of your

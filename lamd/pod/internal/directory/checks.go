@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lampause/lampause/internal/fabriccheck"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/fabriccheck"
 )
 
 const (

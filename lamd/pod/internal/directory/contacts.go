@@ -8,9 +8,9 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/lampause/lampause/internal/fabriccheck"
-	"github.com/lampause/lampause/internal/wait"
+	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/fabriccheck"
 )
 
 // The pause between two questions to a pod doubles within these bounds.

@@ -27,8 +27,8 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/fabriccheck"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/fabriccheck"
 )
 
 // Config is what a Directory needs. The functions are called concurrently.

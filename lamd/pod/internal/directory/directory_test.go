@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/faketime"
-	"github.com/lampause/lampause/internal/fabriccheck"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/mpi/fabriccheck"
+	"github.com/lampause/lampause/test/faketime"
 )
 
 // pods are the directories of a job, at the addresses 127.0.0.1 and so on.

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/check/software"
-	"github.com/lampause/lampause/internal/check/tier"
-	"github.com/lampause/lampause/internal/host/companion"
+	"github.com/lampause/lampause/mpi/companion"
+	"github.com/lampause/lampause/test/software"
+	"github.com/lampause/lampause/test/tier"
 )
 
 // build makes targets of fabric/Makefile beside the test's program, where package companion finds them.

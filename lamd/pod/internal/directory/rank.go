@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/lampause/lampause/internal/fabriccheck"
+	"github.com/lampause/lampause/mpi/fabriccheck"
 )
 
 // rank is the connection of a process. Directory.mu guards it.

@@ -1,0 +1,90 @@
+package undo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lampause/lampause/internal/files/fileid"
+	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
+	"github.com/lampause/lampause/journal/witness"
+	"github.com/lampause/lampause/process/identity"
+)
+
+// Identities has the processes of one pod see the device numbers, inode numbers and ctimes that their files had before
+// any restore. Its methods are called one at a time.
+type Identities struct {
+	Files   journal.Config
+	Witness Witness       // also answers without a journal
+	Shown   *fileid.Table // in force; nil while stat(2) is not intercepted
+}
+
+// Table is the Identities of a pause.Config.
+func (s *Identities) Table() (*fileid.Table, error) { return s.Shown, nil }
+
+// Return describes the restore that precedes Identities.Restore.
+type Return struct {
+	Record  *fileid.Record // of the epoch; nil if it had no process
+	Epoch   job.Epoch      // as the journal numbers it; 0: it has no journal
+	Rebuilt bool           // the processes are new
+}
+
+// Restore comes when files and processes are back at an epoch, and before those run. If a file of the job has changed its
+// identity or ctime, stat(2) is intercepted from then on. Where that is impossible, a note names the files.
+//
+// Expected errors: those of the file systems and of Driver.StopWrites; the processes must not run.
+func (s *Identities) Restore(ctx context.Context, pod Frozen, to Return) (_ []job.Note, err error) {
+	if to.Record == nil || len(pod.Processes) == 0 {
+		return nil, nil
+	}
+	restored := identity.Restored{Init: pod.Init, Record: to.Record, Rebuilt: to.Rebuilt}
+	if to.Epoch > 0 {
+		if restored.Played, err = journal.ListRewrites(s.Files, to.Epoch); err != nil {
+			return nil, err
+		}
+	}
+	found, err := restored.Compare()
+	if err != nil || !found.Needed && s.Shown == nil {
+		return nil, err
+	}
+	if shown, err := s.show(ctx, pod, found.Table); shown || err != nil {
+		return nil, err
+	}
+	return noteRenumbered(found.Renumbered), nil
+}
+
+// show puts a table in force. It returns false if the processes cannot get the filter for that.
+func (s *Identities) show(ctx context.Context, pod Frozen, t *fileid.Table) (bool, error) {
+	a, err := s.Witness(ctx, witness.Order{Op: witness.Show, Identities: t})
+	if errors.Is(err, witness.ErrNone) {
+		return false, nil
+	}
+	if err == nil && a.Unwatched {
+		var done bool
+		if done, err = refilter(ctx, s.Witness, pod, a.Filters); !done && err == nil {
+			_, err = s.Witness(ctx, witness.Order{Op: witness.Show})
+			return false, err
+		}
+	}
+	if err != nil {
+		return false, fmt.Errorf("restore the identities of files: %w", err)
+	}
+	s.Shown = t
+	return true, nil
+}
+
+// noteRenumbered reports files whose old identities cannot be shown.
+func noteRenumbered(names []string) []job.Note {
+	const most = 3
+	if names = slices.Compact(slices.Sorted(slices.Values(names))); len(names) == 0 {
+		return nil
+	}
+	if len(names) > most {
+		names = append(names[:most], fmt.Sprintf("%d more", len(names)-most))
+	}
+	return []job.Note{job.Notef(job.NoteFile, "the program may mix up files that have new inode numbers (%s): its stat calls cannot be intercepted here; lam doctor tells more",
+		strings.Join(names, ", "))}
+}

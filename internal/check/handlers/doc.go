@@ -1,2 +1,0 @@
-// Package handlers tests the handlers of internal/intercept together, on each backend.
-package handlers

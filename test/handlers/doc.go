@@ -1,0 +1,2 @@
+// Package handlers tests the handlers of intercept together, on each backend.
+package handlers

@@ -1,0 +1,26 @@
+package scripts
+
+import (
+	"testing"
+
+	"github.com/lampause/lampause/test/progtest"
+	"github.com/lampause/lampause/test/slurmtest"
+	"github.com/lampause/lampause/test/tier"
+)
+
+// Tasks reach each other under the second names of their nodes, also after a requeue and the loss of a node.
+func TestSecondNames(t *testing.T) {
+	tier.Site(t)
+	progtest.NeedMPI(t)
+	s := readScript(t, "testdata/second-names.job")
+	c := slurmtest.StartSite(t, 2*s.needsNodes(), "KillWait=60", "MinJobAge=3600", firstJob)
+	c.AddNetwork()
+	install(t, c.Dir)
+	var stories []slurmtest.Story
+	for _, network := range []string{"host", "tap"} {
+		stories = append(stories, slurmtest.Story{Name: network, Nodes: s.needsNodes(), Tell: func(t *testing.T, c *slurmtest.Cluster) {
+			s.equalUnder(t, c, "lam", "sbatch", "--lam-network="+network)
+		}})
+	}
+	c.Beside(t, stories...)
+}
