@@ -16,15 +16,15 @@ import (
 	"github.com/lampause/lampause/lamd/boot/local"
 )
 
-// onCluster makes a turn of what is done on a new cluster of two nodes and a spare. It has the hosts'
-// network and one slot a node, unless o says otherwise. Jobs have the empty directory work.
+// onCluster makes a turn of what is done on a new cluster of two nodes and a spare. It has
+// one slot a node, unless o says otherwise. Jobs have the empty directory work.
 func (s *speed) onCluster(o BootOptions, do func(ctx context.Context, c *Cluster, work string) error) turn {
 	return func(ctx context.Context, dir string) error {
 		work := filepath.Join(dir, "work")
 		if err := os.Mkdir(work, 0o700); err != nil {
 			return err
 		}
-		c, err := Boot(ctx, BootOptions{Lam: s.Lam, Dir: dir, Nodes: 2, Spares: 1, Slots: max(1, o.Slots), Network: cmp.Or(o.Network, job.NetworkHost)})
+		c, err := Boot(ctx, BootOptions{Lam: s.Lam, Dir: dir, Nodes: 2, Spares: 1, Slots: max(1, o.Slots)})
 		if err != nil {
 			return err
 		}

@@ -38,8 +38,6 @@ type BootOptions struct {
 	Nodes  int
 	Spares int
 	Slots  int // per node; 0 is the number of cores
-
-	Network string // as for lam boot --network; "" is its default
 }
 
 // Boot starts a cluster. The caller ends it with Halt, also after an error of
@@ -54,9 +52,6 @@ func Boot(ctx context.Context, o BootOptions) (*Cluster, error) {
 	}
 	if o.Slots > 0 {
 		c.boot = append(c.boot, "--slots", strconv.Itoa(o.Slots))
-	}
-	if o.Network != "" {
-		c.boot = append(c.boot, "--network", o.Network)
 	}
 	c.client = c.dirs().Client()
 	for _, d := range []string{c.runtime(), c.state()} {

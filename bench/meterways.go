@@ -168,7 +168,7 @@ type stepCluster struct {
 // inCluster runs the job under lam run, on a new cluster. The first of its roots are the nodes, in their order.
 func (j stepJob) inCluster(on stepCluster, do func(context.Context, *metered, *Cluster) error) turn {
 	return j.turn(func(ctx context.Context, m *metered, work string) (err error) {
-		c, err := Boot(ctx, BootOptions{Lam: on.lam, Dir: m.dir, Nodes: stepRanks, Spares: on.spares, Slots: 1, Network: job.NetworkHost})
+		c, err := Boot(ctx, BootOptions{Lam: on.lam, Dir: m.dir, Nodes: stepRanks, Spares: on.spares, Slots: 1})
 		if err != nil {
 			return err
 		}

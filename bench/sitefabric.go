@@ -107,7 +107,7 @@ func (r *siteComparison) measure(ctx context.Context) (err error) {
 	if !slices.Contains(s.Parts, sitePart) {
 		return nil
 	}
-	if r.cluster, err = Boot(ctx, BootOptions{Lam: s.Lam, Dir: s.dir, Nodes: 2, Spares: 1, Slots: 2, Network: job.NetworkHost}); err != nil {
+	if r.cluster, err = Boot(ctx, BootOptions{Lam: s.Lam, Dir: s.dir, Nodes: 2, Spares: 1, Slots: 2}); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.cluster.Halt(ctx)) }()

@@ -16,7 +16,7 @@ import (
 
 // SpeedParts names the parts of a Suite that compare programs of real size with what the disk and
 // the network can do. They run after AllParts, in this order. The part "speed" is all of them.
-const SpeedParts = "durable cold rollback stalls spare move files tap"
+const SpeedParts = "durable cold rollback stalls spare move files"
 
 // Targets of SpeedParts: ratios, unless they have a unit. Those of "files" are in files.go.
 const (
@@ -26,7 +26,6 @@ const (
 	spareBar    = 2.0
 	calmMoveS   = 1.0
 	busyMoveBar = 1.3
-	tapBar      = 1.1
 )
 
 // speed is the measurement of sizedParts. Every run has its own program and cluster, so that none
@@ -72,7 +71,6 @@ func (s *speed) parts() map[string]speedPart {
 		"move":     {run: s.move, memory: 6, disk: 11},
 		"files":    {run: s.files, once: true},
 		"resumed":  {run: resumedPart{s}.run, once: true},
-		"tap":      {run: s.tap, once: true},
 		"steps":    {run: networkPart{s}.steps, once: true},
 		"connects": {run: networkPart{s}.connects, once: true},
 		"quiet":    {run: networkPart{s}.quiet, once: true},

@@ -72,7 +72,6 @@ func TestRoom(t *testing.T) {
 		{"stalls", room{memory: 6000, disk: 32500}, "needs 15000 MB of memory at 2500 MB a rank, and 6000 are available: choose -sizes up to 1000"},
 		{"stalls", room{dir: "/tmp", memory: 15000, disk: 700}, "needs 17500 MB in /tmp at 2500 MB a rank, and 700 are free: set TMPDIR, or choose -sizes up to 100"},
 		{"cold", room{dir: "/tmp", memory: 15000, disk: 32500, inMemory: true}, "/tmp is in memory"},
-		{"tap", room{inMemory: true}, ""},
 	} {
 		err := c.room.fits(c.part, parts[c.part], 2500)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
@@ -103,7 +102,7 @@ func TestSpeedRefuses(t *testing.T) {
 func TestPartsAreSelected(t *testing.T) {
 	every := AllParts + " " + sizedParts
 	for given, want := range map[string]string{
-		"": AllParts + " " + SpeedParts + " " + fullParts + " " + networkParts + " " + costParts, "speed": SpeedParts, "tap stall": "stall tap",
+		"": AllParts + " " + SpeedParts + " " + fullParts + " " + networkParts + " " + costParts, "speed": SpeedParts, "wide stall": "stall wide",
 		"full": "durable " + fullParts + " cost-cluster", "lammps": "lammps", "hostnet": networkParts,
 		"cost": costParts, "cost-job cost-node": "cost-node cost-job", "lost": "cost-cluster",
 	} {

@@ -165,7 +165,7 @@ func (s *Suite) runShared(ctx context.Context) (err error) {
 		return err
 	}
 	// One node per rank and a spare: at least three, to agree on a loss.
-	s.cluster, err = Boot(ctx, BootOptions{Lam: s.Lam, Dir: s.dir, Nodes: max(2, s.Ranks), Spares: 1, Slots: 1, Network: job.NetworkHost})
+	s.cluster, err = Boot(ctx, BootOptions{Lam: s.Lam, Dir: s.dir, Nodes: max(2, s.Ranks), Spares: 1, Slots: 1})
 	if err != nil {
 		return err
 	}
@@ -242,7 +242,7 @@ func (s *Suite) complete() error {
 	if s.Rounds < 0 {
 		return fmt.Errorf("bench: %d rounds: at least one is needed", s.Rounds)
 	}
-	if cores < 2 && len(s.wanted("rollback stalls spare move tap steps huge serial "+FabricPart+" "+costParts+" "+defaultPart+" "+wholeJobPart)) > 0 {
+	if cores < 2 && len(s.wanted("rollback stalls spare move steps huge serial "+FabricPart+" "+costParts+" "+defaultPart+" "+wholeJobPart)) > 0 {
 		return fmt.Errorf("%w (2 ranks, 1 core)", ErrTooFewCores)
 	}
 	return nil

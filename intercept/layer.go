@@ -32,6 +32,9 @@ type Config struct {
 	Installed func()
 	// NewCall is told of each call before the handlers, so the thread's previous call has returned.
 	NewCall func(tid uint32)
+	// Required says that the processes cannot run without the handlers. They are then traced if another program has the
+	// seccomp listener.
+	Required bool
 	// Report gets the errors of Call.Report.
 	Report func(error)
 }
@@ -81,7 +84,7 @@ func (l *Layer) Start(cfg Config) (err error) {
 		return err
 	}
 	var b backend = &notifyBackend{layer: l, pause: make(chan struct{})}
-	if kernel.InterceptsByPtrace() {
+	if kernel.InterceptsByPtrace() || cfg.Required && kernel.InheritsListener() {
 		b = &ptraceBackend{layer: l}
 	}
 	l.cfg.Handlers = append([]Handler{b}, cfg.Handlers...)

@@ -15,7 +15,8 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
-// ptraceBackend stands in for the listeners where kernel.InterceptsByPtrace. Init cannot trace its own threads, so
+// ptraceBackend stands in for the listeners where kernel.InterceptsByPtrace, or where another program has one.
+// Init cannot trace its own threads, so
 // the starter has no filter: each process that it starts installs one. Safe for concurrent use.
 type ptraceBackend struct {
 	*sigtrace.Calls

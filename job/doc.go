@@ -27,15 +27,14 @@
 //   - barrier: where all wait for the last: pods between two steps, ranks in MPI_Init.
 //   - dirty pages: those that were written since an epoch.
 //   - in flight: bytes of a connection that one end has sent and the other has not
-//     read. They are copied where they are; connections are not drained.
+//     read.
 //   - tentative: captured, and not yet committed. Only a committed epoch is ever
 //     returned to.
 //   - image: the stored state of the ranks of a pod at an epoch.
 //   - attempt: one try of the leader at a checkpoint or a recovery, numbered, so that
 //     late requests and answers are recognised.
 //   - to abandon: to end a checkpoint without a commit; the ranks run on.
-//   - to promote: to put a connection between two hosts in the place of one between their
-//     pods. A pod that is left half-way with such connections is torn.
+//   - torn: a pod that has read bytes in flight out of a connection, and could not write them again.
 //   - to void: to note durably that an attempt counts for nothing.
 //
 // The way back:

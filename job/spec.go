@@ -3,7 +3,6 @@ package job
 import (
 	"cmp"
 	"fmt"
-	"net/netip"
 	"slices"
 	"time"
 )
@@ -40,9 +39,10 @@ const (
 	FabricSocket = "socket" // the same over TCP
 	FabricOFI    = "ofi"    // the same over the site's libfabric
 
-	NetworkAuto = "auto" // the cluster chooses
-	NetworkHost = "host" // the hosts' own network
-	NetworkTap  = "tap"  // network namespaces, and a switch in user space
+	NetworkHost = "host" // the only one; see OneNetwork
+
+	// OneNetwork is why the options that chose a network up to release 0.5 have no effect.
+	OneNetwork = "every job uses the hosts' own network, also behind a firewall"
 
 	SignalNone = "none" // no signal takes a checkpoint
 )
@@ -72,8 +72,7 @@ type Spec struct {
 
 	Groups []uint32 `json:"groups,omitempty"` // the others that the user is in
 
-	PodRange PodRange `json:"pod_range,omitempty"` // set by the cluster that the job is submitted to; it keeps it in others
-	PIDs     PIDs     `json:"pids,omitzero"`       // drawn by that cluster, unless they are given
+	PIDs PIDs `json:"pids,omitzero"` // drawn by that cluster, unless they are given
 
 	Inherited *Inherited `json:"inherited,omitempty"` // nil: what the node's daemon has
 
@@ -119,15 +118,12 @@ type Spec struct {
 	Output       string        `json:"output"`                 // Output*
 	CrashRetries int           `json:"crash_retries"`
 	Preflight    bool          `json:"preflight,omitempty"`
-	Promote      bool          `json:"promote,omitempty"`    // connections between pods move to the hosts' own network at checkpoints
 	StdinRank    Rank          `json:"stdin_rank,omitempty"` // the rank that reads the standard input
 
-	PromoteMPIOnly bool `json:"promote_mpi_only,omitempty"` // with Promote: only those between processes that have loaded an MPI library
+	// Only the log of a release up to 0.5 has these, from which the addresses of its pods follow.
+	OldNetwork  string `json:"network,omitempty"`
+	OldPodRange string `json:"pod_range,omitempty"`
 
-	Network string `json:"network,omitempty"` // Network*; empty = NetworkAuto, which a cluster that has both replaces by its choice
-
-	// HostAddresses are set by the cluster for a job in the hosts' network. Each pod keeps the address of its first host.
-	HostAddresses []netip.Addr `json:"host_addresses,omitempty"`
 	// FirstHosts are set by the cluster, by pod. Inside the job all their addresses lead to the pods, wherever those move.
 	FirstHosts []NodeAddresses `json:"first_hosts,omitempty"`
 
@@ -226,7 +222,7 @@ func (s *Spec) Validate() error {
 			return err
 		}
 	}
-	if err := cmp.Or(s.Bind.validate(), s.PodRange.Validate(), s.PIDs.validate()); err != nil {
+	if err := cmp.Or(s.Bind.validate(), s.PIDs.validate()); err != nil {
 		return err
 	}
 	switch {
@@ -258,7 +254,6 @@ func (s *Spec) Validate() error {
 		{"launcher", s.Launcher, []string{"", LauncherOpenMPI, LauncherHydra, LauncherNone}},
 		{"checkpoint signal", s.CkptSignal, append(CkptSignals(), "")},
 		{"fabric", s.Fabric, []string{"", FabricOFI, FabricRDMA, FabricSocket}},
-		{"network", s.Network, []string{"", NetworkAuto, NetworkHost, NetworkTap}},
 		{"class", s.Class, []string{"", ClassLow, ClassNormal, ClassUrgent}},
 		{"map-by", s.MapBy, []string{MapByBlock, MapByNode}},
 		{"rank-by", s.RankBy, []string{"", MapByBlock, MapByNode}},
@@ -301,12 +296,3 @@ func oneOf(s string, words []string) bool {
 	}
 	return false
 }
-
-// InHostNetwork reports whether the job's pods have no network namespaces.
-func (s *Spec) InHostNetwork() bool { return len(s.HostAddresses) > 0 }
-
-// HasHostConnections reports whether connections between its pods may be the hosts' own, which end with a pod.
-func (s *Spec) HasHostConnections() bool { return s.Promote || s.InHostNetwork() }
-
-// OutlivesLoss reports whether the job goes on after the loss of a pod: by a recovery, or in the next run of its batch job.
-func (s *Spec) OutlivesLoss() bool { return s.OnFailure != OnFailureAbort || s.BatchJob != "" }

@@ -4,18 +4,37 @@ import (
 	"errors"
 	"flag"
 	"io"
+	"net/netip"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/lampause/lampause/internal/api/trust"
 	"github.com/lampause/lampause/job"
 )
 
-var goodArgs = []string{
-	"--node", "n1", "--addr", "10.77.0.11", "--peers", "n1=10.77.0.11,n2=10.77.0.12",
-	"--runtime-dir", "/run/n1", "--state-dir", "/state/n1", "--private-network",
+func writeGoodArgs(t *testing.T) []string {
+	t.Helper()
+	authority, err := trust.Found()
+	if err != nil {
+		t.Fatal(err)
+	}
+	identity, err := authority.Admit("n1", netip.MustParseAddr("10.77.0.11"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(t.TempDir(), "identity")
+	if err := identity.Save(path); err != nil {
+		t.Fatal(err)
+	}
+	return []string{
+		"--node", "n1", "--addr", "10.77.0.11", "--peers", "n1=10.77.0.11,n2=10.77.0.12",
+		"--runtime-dir", "/run/n1", "--state-dir", "/state/n1", "--identity", path,
+	}
 }
 
 func TestParseArgs(t *testing.T) {
+	goodArgs := writeGoodArgs(t)
 	cfg, err := parseArgs(append([]string{"--spare", "--slots", "3", "--boot", "4", "--session", "9"}, goodArgs...), io.Discard)
 	if err != nil {
 		t.Fatal(err)
@@ -24,9 +43,6 @@ func TestParseArgs(t *testing.T) {
 		cfg.Slots != 3 || cfg.Boot != 4 || cfg.Session != 9 || cfg.RuntimeDir != "/run/n1" || cfg.StateDir != "/state/n1" {
 		t.Errorf("%+v", cfg)
 	}
-	if cfg.Network != NetworkAuto || cfg.Network.settle() != NetworkVxlan || NetworkMacvlan.settle() != NetworkMacvlan {
-		t.Errorf("network %s", cfg.Network)
-	}
 	if _, err := parseArgs([]string{"-h"}, io.Discard); !errors.Is(err, flag.ErrHelp) {
 		t.Errorf("help: %v", err)
 	}
@@ -34,6 +50,7 @@ func TestParseArgs(t *testing.T) {
 
 // TestMetricsAreClosed: nobody serves metrics over TCP unless asked to.
 func TestMetricsAreClosed(t *testing.T) {
+	goodArgs := writeGoodArgs(t)
 	cfg, err := parseArgs(goodArgs, io.Discard)
 	if err != nil || cfg.Metrics.IsValid() {
 		t.Errorf("%v, %v", cfg.Metrics, err)
@@ -42,19 +59,21 @@ func TestMetricsAreClosed(t *testing.T) {
 	if err != nil || cfg.Metrics.String() != "0.0.0.0:7945" {
 		t.Errorf("%v, %v", cfg.Metrics, err)
 	}
-	if _, err = parseArgs(append([]string{"--metrics", "0.0.0.0:7948", "--port", "7950", "--network", "tap"}, goodArgs...), io.Discard); err != nil {
+	if _, err = parseArgs(append([]string{"--metrics", "0.0.0.0:7948", "--port", "7950"}, goodArgs...), io.Discard); err != nil {
 		t.Errorf("a port that a daemon with other ones does not have: %v", err)
 	}
 }
 
 func TestParseArgsRefuses(t *testing.T) {
+	goodArgs := writeGoodArgs(t)
 	for _, c := range []struct {
 		more []string
 		say  string
 	}{
 		{[]string{"--node", ""}, "node name"},
 		{[]string{"--node", "a/b"}, "node name"},
-		{[]string{"--node", "n3"}, "own peers"},
+		{[]string{"--node", "n3"}, "the identity is that of n1"},
+		{[]string{"--peers", "n2=10.77.0.12"}, "own peers"},
 		{[]string{"--addr", "here"}, "--addr"},
 		{[]string{"--peers", "n1"}, "--peers"},
 		{[]string{"--runtime-dir", "run"}, "runtime directory"},
@@ -63,16 +82,15 @@ func TestParseArgsRefuses(t *testing.T) {
 		{[]string{"--slots", "-1"}, "slots -1"},
 		{[]string{"--orphan", "-1s"}, "orphan -1s"},
 		{[]string{"--slots", "many"}, "slots"},
-		{[]string{"--network", "carrier-pigeon"}, "macvlan"},
-		{[]string{"--port", "65533", "--network", "tap"}, "first of four"},
-		{[]string{"--port", "7950"}, "VXLAN"},
+		{[]string{"--port", "65533"}, "first of four"},
 		{[]string{"--metrics", "7945"}, "7945"},
 		{[]string{"--metrics", "127.0.0.1:0"}, "no port"},
 		{[]string{"--metrics", "0.0.0.0:7946"}, "port 7946 for gossip"},
 		{[]string{"--metrics", "0.0.0.0:7947"}, "port 7947 for the log"},
 		{[]string{"--metrics", "0.0.0.0:7948"}, "port 7948 for what daemons ask"},
-		{[]string{"--metrics", "0.0.0.0:7949"}, "port 7949 for the packets"},
-		{[]string{"--metrics", "0.0.0.0:7952", "--port", "7950", "--network", "tap"}, "port 7952 for what daemons ask"},
+		{[]string{"--metrics", "0.0.0.0:7949"}, "port 7949 for the connections"},
+		{[]string{"--metrics", "0.0.0.0:7952", "--port", "7950"}, "port 7952 for what daemons ask"},
+		{[]string{"--identity", ""}, "no --identity"},
 		{[]string{"--none"}, "none"},
 		{[]string{"now"}, `"now"`},
 	} {

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -19,9 +18,8 @@ import (
 	"github.com/lampause/lampause/lamd/internal/governor"
 	"github.com/lampause/lampause/lamd/node"
 	"github.com/lampause/lampause/lamd/node/health"
-	"github.com/lampause/lampause/lamd/nodelink"
-	"github.com/lampause/lampause/lamd/peer/frames"
 	"github.com/lampause/lampause/lamd/peer/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/podconn"
 	"github.com/lampause/lampause/membership"
 	"github.com/lampause/lampause/scheduler"
 	"github.com/lampause/lampause/scheduler/conduct"
@@ -36,15 +34,11 @@ type Config struct {
 	Spare   bool     // role wanted: spare instead of compute
 	Slots   int      // ranks that fit, 0 = number of cores
 
-	Network Network // kind of the links of pods, the same on all nodes; "" = auto
-
-	preferHostNetwork bool // as in api.Config
+	local bool // the nodes share one machine
 
 	// Port is the first of the four ports that daemons have on their addresses, the same on
 	// all nodes; 0 = membership.DefaultPort.
 	Port int
-
-	PodRange job.PodRange // addresses for the pods of new jobs, the same on all nodes
 
 	TCP job.Speed // speed between the hosts, for display
 
@@ -71,8 +65,7 @@ type Config struct {
 
 	unsettled *node.Unsettled // one for all lives of the node
 
-	// Identity authenticates this node to the others. nil is for a network that outsiders
-	// cannot reach, such as that of a local cluster.
+	// Identity authenticates this node to the others.
 	Identity *trust.Identity
 
 	Metrics netip.AddrPort // address for Prometheus, open to anyone who can reach it; none by default
@@ -112,20 +105,14 @@ func (c *Config) Validate() error {
 		return c.health.Validate()
 	case c.Orphan < 0:
 		return fmt.Errorf("orphan %v: negative", c.Orphan)
-	case c.PodRange.Validate() != nil:
-		return c.PodRange.Validate()
 	case c.Slots < 0:
 		return fmt.Errorf("slots %d: negative", c.Slots)
-	case c.Network != "" && !slices.Contains(networks(), c.Network):
-		return fmt.Errorf("network %q: want one of %v", c.Network, networks())
-	case c.Port < 0 || c.port(frames.Port) > math.MaxUint16:
+	case c.Port < 0 || c.port(podconn.Port) > math.MaxUint16:
 		return fmt.Errorf("port %d: want the first of four", c.Port)
 	case c.Metrics != netip.AddrPort{} && c.Metrics.Port() == 0:
 		return fmt.Errorf("metrics at %v: no port", c.Metrics)
 	case c.Metrics.IsValid() && nodeapi.PortUse(int(c.Metrics.Port())-c.port(0)) != "": // only one of the two listeners could bind
 		return fmt.Errorf("metrics at %v: the daemon has port %d for %s", c.Metrics, c.Metrics.Port(), nodeapi.PortUse(int(c.Metrics.Port())-c.port(0)))
-	case c.port(0) != 0 && c.Network.settle() == NetworkVxlan:
-		return fmt.Errorf("port %d: packets of VXLAN have port %d", c.Port, nodelink.VxlanPort)
 	}
 	if i := c.Identity; i != nil && (i.Node != c.Node || i.Addr != c.Addr.Unmap()) {
 		return fmt.Errorf("node %s at %v: the identity is that of %s at %v", c.Node, c.Addr, i.Node, i.Addr)
@@ -161,8 +148,8 @@ func joinOf(c Config, machine *job.Machine, last job.ID) scheduler.Join {
 		role = scheduler.Spare
 	}
 	return scheduler.Join{
-		Node: c.Node, Addr: c.Addr.String(), Boot: c.Boot, Session: c.Session, Role: role, Slots: c.Slots, Apart: c.Network.apart(),
-		Machine: machine, LastJob: last, Network: string(c.Network.settle()), Builds: rand.Uint64N(1 << 40),
+		Node: c.Node, Addr: c.Addr.String(), Boot: c.Boot, Session: c.Session, Role: role, Slots: c.Slots,
+		Machine: machine, LastJob: last, Network: job.NetworkHost, Builds: rand.Uint64N(1 << 40),
 		Fresh: c.since != scheduler.Position{}, Unsettled: c.unsettled.List(),
 		Addresses: &job.NodeAddresses{Interfaces: netnames.Interfaces(), Services: netnames.Services()},
 	}
@@ -200,5 +187,5 @@ func gossipOf(c Config, rest func(context.Context) bool, log zerolog.Logger) mem
 
 // crowded reports whether the node is one of so many in a local cluster that it has to spare the cores.
 func (c Config) crowded() bool {
-	return c.Identity == nil && (&job.Machine{Cores: runtime.NumCPU()}).Crowded(len(c.Peers))
+	return c.local && (&job.Machine{Cores: runtime.NumCPU()}).Crowded(len(c.Peers))
 }

@@ -40,12 +40,11 @@ import (
 	"github.com/lampause/lampause/lamd/leader/quorum"
 	"github.com/lampause/lampause/lamd/node"
 	"github.com/lampause/lampause/lamd/node/metrics"
-	"github.com/lampause/lampause/lamd/nodelink"
-	"github.com/lampause/lampause/lamd/peer/frames"
-	"github.com/lampause/lampause/lamd/peer/netprobe"
 	"github.com/lampause/lampause/lamd/peer/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/podconn"
 	"github.com/lampause/lampause/lamd/peer/relay"
 	"github.com/lampause/lampause/lamd/pod"
+	"github.com/lampause/lampause/mpi/fabriccheck"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/scheduler"
 	"github.com/lampause/lampause/scheduler/conduct"
@@ -174,10 +173,10 @@ func newDaemon(ctx context.Context, cfg Config, log zerolog.Logger) (*Daemon, er
 	d.node = node.New(node.Config{
 		Node: cfg.Node, Boot: cfg.Boot, Dir: cfg.RuntimeDir, Tmp: cmp.Or(cfg.TmpDir, filepath.Join(cfg.RuntimeDir, "tmp")), Images: d.images.Dir, Leader: d.leader, Orphan: cfg.Orphan,
 		Stuck: func() bool { return d.sched.Stuck() }, Lull: &d.lull, Led: &d.led, Unsettled: cfg.unsettled, Polled: cfg.polled, Board: d.images.Board,
-		Starter: pod.Starter{Exe: cfg.Exe}, Linker: linker{cfg.Network.settle(), cfg.Addr}, HostLinks: nodelink.HostLinks(), Log: log,
+		Starter: pod.Starter{Exe: cfg.Exe}, Port: uint16(cfg.port(podconn.Port)), Log: log, //nolint:gosec // Validate has checked it
 	})
 	d.images.Checked = d.node.Checked
-	if cfg.Identity != nil { // the nodes of a local cluster share one machine
+	if !cfg.local { // the nodes of a local cluster share one machine
 		d.images.Idle = d.node.Empty
 	}
 	d.halt = newHalt(cfg.Node, d.peers, d.node, component(log, "halt"))
@@ -186,7 +185,7 @@ func newDaemon(ctx context.Context, cfg Config, log zerolog.Logger) (*Daemon, er
 	if machine.Sockets, err = cpus.Sockets(); err != nil {
 		log.Warn().Err(err).Msg("ranks cannot be bound or counted by socket here")
 	}
-	machine.RDMA, machine.TCP, machine.Cores, machine.PIDMax = nodelink.RDMA(), cfg.TCP, runtime.NumCPU(), procfs.PIDMax()
+	machine.RDMA, machine.TCP, machine.Cores, machine.PIDMax = fabriccheck.RDMA(), cfg.TCP, runtime.NumCPU(), procfs.PIDMax()
 	if machine.Limits, err = limits.Own(ctx); err != nil {
 		log.Warn().Err(err).Msg("nobody is told when ranks get lower limits here")
 	}
@@ -293,7 +292,7 @@ func (d *Daemon) serve(ctx context.Context) error {
 	handlers := api.New(api.Config{
 		State: d.sched.State, Changed: d.news.after, Apply: d.lead.Apply, Lead: d.lead, Raft: d.quorum.Roles, Absent: d.member.Absent, Readings: d.lead.Readings,
 		Images: d.stores, Acked: d.stores.Acked, Earlier: d.stores.Earlier, DropEnded: d.stores.DropEnded, Conflicts: leftover.Conflicts,
-		Peers: d.peers, Log: component(d.log, "jobs-api"), Site: config.SystemFile, PodRange: d.cfg.PodRange, PreferHostNetwork: d.cfg.preferHostNetwork,
+		Peers: d.peers, Log: component(d.log, "jobs-api"), Site: config.SystemFile,
 	}).Handler()
 	handlers = d.storing.count(handlers)
 	tcp := http.NewServeMux()
@@ -303,7 +302,6 @@ func (d *Daemon) serve(ctx context.Context) error {
 	d.relay.Routes(tcp)
 	d.lead.Routes(tcp)
 	d.quorum.Routes(tcp)
-	nodeapi.Answer(tcp, "POST "+netprobe.Path, (&netprobe.Host{Addr: d.cfg.Addr}).Do)
 	tcp.HandleFunc("GET /v1/node/halt", d.halt.serveReach)
 	tcp.HandleFunc("POST /v1/node/halt", d.halt.serveOne)
 	tcp.HandleFunc("POST /v1/node/leave", d.member.ServeLeave)
@@ -313,12 +311,10 @@ func (d *Daemon) serve(ctx context.Context) error {
 	g.Go(func() error {
 		return nodeapi.ServeTCP(ctx, netip.AddrPortFrom(d.cfg.Addr, uint16(d.cfg.port(nodeapi.Port))), d.cfg.Identity, d.cfg.governor.Handler(tcp), component(d.log, "node-api"))
 	})
-	if d.cfg.Network.direct() {
-		carriers := &frames.Exchange{
-			Addr: d.cfg.Addr, Port: d.cfg.port(frames.Port), Identity: d.cfg.Identity, Dir: d.cfg.RuntimeDir, Pods: filepath.Join(d.cfg.RuntimeDir, "pods"), Log: component(d.log, "frames"),
-		}
-		g.Go(func() error { return carriers.Run(ctx) })
+	carriers := &podconn.Exchange{
+		Addr: d.cfg.Addr, Port: d.cfg.port(podconn.Port), Identity: d.cfg.Identity, Dir: d.cfg.RuntimeDir, Pods: filepath.Join(d.cfg.RuntimeDir, "pods"), Log: component(d.log, "podconn"),
 	}
+	g.Go(func() error { return carriers.Run(ctx) })
 	if d.cfg.Metrics.IsValid() {
 		g.Go(func() error { return sheet.Serve(ctx, d.cfg.Metrics) })
 	}

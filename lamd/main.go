@@ -83,7 +83,6 @@ func Main(ctx context.Context, args []string, out io.Writer, log zerolog.Logger)
 func parseArgs(args []string, out io.Writer) (Config, error) {
 	var cfg Config
 	var node, addr, peers, identity, speed, fence string
-	var private bool
 	var boot uint64
 	fs := flag.NewFlagSet("lamd run", flag.ContinueOnError)
 	fs.SetOutput(out)
@@ -92,17 +91,13 @@ func parseArgs(args []string, out io.Writer) (Config, error) {
 	fs.StringVar(&peers, "peers", "", "all nodes: NAME=ADDRESS,...")
 	fs.BoolVar(&cfg.Join, "join", false, "the cluster is there already: never begin a log of its own")
 	fs.StringVar(&identity, "identity", "", "file by which this node proves to the others who it is")
-	fs.BoolVar(&private, "private-network", false, "the network of this node belongs to the cluster alone: whoever is on it may command the daemons")
+	fs.BoolVar(&cfg.local, "local", false, "all nodes share one machine; set by lam")
 	fs.StringVar(&cfg.RuntimeDir, "runtime-dir", "", "directory of this node's sockets and pods")
 	fs.StringVar(&cfg.StateDir, "state-dir", "", "directory of this node's log and images")
 	fs.StringVar(&cfg.TmpDir, "tmp-dir", "", "directory for the $TMPDIR of jobs; default RUNTIME-DIR/tmp")
 	fs.BoolVar(&cfg.Spare, "spare", false, "keep this node free of ranks until one is lost")
 	fs.IntVar(&cfg.Slots, "slots", 0, "ranks that fit; 0 = number of cores")
-	fs.StringVar((*string)(&cfg.Network), "network", string(NetworkAuto),
-		"how pods reach those of other nodes, the same on all nodes: vxlan (UDP port 7949), macvlan (a switch that takes any hardware address), tap (TCP port 7949; needs no privilege), host (the same port; needs no network namespaces), or auto = vxlan")
-	fs.BoolVar(&cfg.preferHostNetwork, "prefer-host-network", false, "with --network tap: jobs get the hosts' own network, unless a probe at their start rules it out")
-	fs.StringVar((*string)(&cfg.PodRange), "pod-range", "", "addresses for pods, a /16 for each job; default "+job.DefaultPodRange)
-	fs.IntVar(&cfg.Port, "port", membership.DefaultPort, "first of the four ports of this node, the same on all nodes; others than the usual ones need another --network than vxlan")
+	fs.IntVar(&cfg.Port, "port", membership.DefaultPort, "first of the four ports of this node, the same on all nodes")
 	fs.StringVar(&fence, "fence-with", "", "command that gets the name of a dead node as its last argument, and ends with 0 once that node is certainly off (power switch, IPMI): ranks come back sooner")
 	fs.StringVar(&cfg.health.Command, "health", "", "shell command that checks this node, which is drained while it fails")
 	fs.Var(usertext.DurationFlag(&cfg.health.Interval, nodeapi.HealthInterval), "health-interval", "`duration` of the pause between two health checks")
@@ -140,20 +135,16 @@ func parseArgs(args []string, out io.Writer) (Config, error) {
 	}
 	cfg.Fence = strings.Fields(fence)
 	cfg.Node, cfg.Boot = job.NodeID(node), job.Boot(boot)
-	if cfg.Identity, err = identify(identity, private); err != nil {
+	if cfg.Identity, err = identify(identity); err != nil {
 		return cfg, err
 	}
 	return cfg, cfg.Validate()
 }
 
-// identify loads the node's identity. On a network that others can reach an identity is
-// required: anyone who can talk to a daemon controls it.
+// identify loads the node's identity. One is required: anyone who can talk to a daemon controls it.
 //
 // Expected errors: apierror.Refused, with job.ExitConfig.
-func identify(path string, private bool) (*trust.Identity, error) {
-	if private {
-		return nil, nil //nolint:nilnil // a nil identity is that of a private network
-	}
+func identify(path string) (*trust.Identity, error) {
 	if path == "" {
 		return nil, apierror.New(apierror.Refused, "no --identity: anybody on the network could command this daemon; "+
 			"`lam boot` gives every node its identity").WithExit(job.ExitConfig)

@@ -23,6 +23,9 @@ import (
 type Ahead struct {
 	// Await returns when the files are restored. It is called once at most, before Config.Sources.
 	Await func(context.Context) error
+
+	// Connect, unless nil, is called when it is certain that the work was of use. Other pods take part in it only once.
+	Connect func(context.Context) error
 	// Private is a directory that only the pod uses, if any. Before Await nothing else is written.
 	Private string
 	// Covered reports whether a file is about to be restored. Such a file must not be opened for writing
@@ -107,6 +110,11 @@ func (b *builder) awaitFiles(ctx context.Context, before map[string]stamp) error
 		return err
 	}
 	b.ahead = false // from here on, a retry without Ahead would not help
+	if connect := b.cfg.Ahead.Connect; connect != nil {
+		if err := connect(ctx); err != nil {
+			return err
+		}
+	}
 	return b.awaitLocks(ctx)
 }
 

@@ -33,8 +33,6 @@ func TestParse(t *testing.T) {
 	}{
 		{"prog", func(*options) {}},
 		{"-n 4 prog -n 5", func(o *options) { o.ranks, o.words = 4, []string{"prog", "-n", "5"} }},
-		{"--promote --no-promote prog", func(o *options) { o.promote = promoteOff }},
-		{"--no-promote --promotion=auto prog", func(*options) {}},
 		{"-np=4 prog", func(o *options) { o.ranks = 4 }},
 		{"--n 4 -ppn 2 prog", func(o *options) { o.ranks, o.ppn = 4, 2 }},
 		{"-c 3 -N 1 -- prog", func(o *options) { o.ranks, o.ppn = 3, 1 }},
@@ -58,9 +56,8 @@ func TestParse(t *testing.T) {
 			o.spares, o.ckpt, o.ckptSet, o.ckptAuto, o.onFailure, o.onFailureSet = 2, 5*time.Second, true, false, "restart", true
 			o.noSpare, o.replicas, o.class = "abort", 3, "low"
 		}},
-		{"--ckpt-interval off --files seek --output committed --preflight --promote --crash-retries 1 --name x prog", func(o *options) {
+		{"--ckpt-interval off --files seek --output committed --preflight --crash-retries 1 --name x prog", func(o *options) {
 			o.ckpt, o.ckptSet, o.ckptAuto, o.files, o.output, o.preflight, o.crashRetries, o.name = 0, true, false, "seek", "committed", true, 1, "x"
-			o.promote = promoteAll
 		}},
 		{"--warm-spare never prog", func(o *options) { o.warmSpare = "never" }},
 		{"--ckpt-interval 2.5 prog", func(o *options) { o.ckpt, o.ckptSet, o.ckptAuto = 2500*time.Millisecond, true, false }},

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/mpi/mpilib"
 	"github.com/lampause/lampause/mpi/rankenv"
 )
@@ -16,8 +15,7 @@ func TestFabricOption(t *testing.T) {
 			t.Fatal(err)
 		}
 		spec, err := buildSpec(&o, []string{"LAM_FABRIC_SHM=0"}, "/")
-		promotion([]control.Node{{Network: "tap"}}, &spec)
-		if off := want == ""; err != nil || spec.Fabric != want || spec.Promote != off || (getenv(spec.Env, "LAM_FABRIC_SHM") == "") != off {
+		if off := want == ""; err != nil || spec.Fabric != want || (getenv(spec.Env, "LAM_FABRIC_SHM") == "") != off {
 			t.Errorf("%q: %+v, %v", line, spec, err)
 		}
 	}

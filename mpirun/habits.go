@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/lampause/lampause/job"
 )
 
 // habit is an option of hydra or of Open MPI's launcher that has no counterpart here.
@@ -28,6 +30,8 @@ func habitList() []habit {
 		{"bootstrap launcher-exec bootstrap-exec rmk demux topolib localhost launch-agent max-vm-size personality", 1, true, daemonsStart},
 		{"enable-x disable-x pmi-port disable-hostname-propagation leave-session-attached debug-daemons debug-devel d " +
 			"noprefix novm do-not-resolve use-regexp show-progress profile", 0, true, daemonsStart},
+		{"network promotion", 1, true, job.OneNetwork}, // of lampause 0.5, in queued and stored scripts
+		{"promote no-promote", 0, true, job.OneNetwork},
 		{"get-stack-traces report-state-on-timeout", 0, true, "`lam job` tells what became of the ranks"},
 		{"prefix", 1, true, "the ranks get PATH and LD_LIBRARY_PATH of this shell"},
 		{"usize", 1, true, "MPI_Comm_spawn needs --launcher hydra"},

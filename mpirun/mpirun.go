@@ -284,9 +284,6 @@ func (p Process) suit(ctx context.Context, client *control.Client, o options, sp
 			_, _ = fmt.Fprintf(p.Stderr, "%s: %s cannot agree on the loss of one: the job ends if one dies (3 nodes are needed)\n", p.Name, usertext.Count(alive, "node", "nodes"))
 		}
 	}
-	if text := promotion(nodes, spec); text != "" {
-		client.Notice(text)
-	}
 	return checkMaxSlots(o.hosts, spec)
 }
 

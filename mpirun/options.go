@@ -65,8 +65,6 @@ type options struct {
 	crashRetries int
 	class        string // "": normal
 	preflight    bool
-	network      string // "": job.NetworkAuto
-	promote      string // promoteAuto, promoteAll or promoteOff
 	fabric       string // "": none
 
 	libraryDir string            // as given; "": none
@@ -79,7 +77,7 @@ func (o *options) everywhere() bool { return o.ppn > 0 && o.ranks == 0 && len(o.
 func defaults() options {
 	return options{
 		places: places{mapBy: job.MapByBlock}, ckpt: usualInterval, ckptAuto: true, onFailure: job.OnFailurePause,
-		noSpare: job.NoSpareWait, replicas: 2, files: string(job.FilesUndo), output: job.OutputLive, promote: promoteAuto,
+		noSpare: job.NoSpareWait, replicas: 2, files: string(job.FilesUndo), output: job.OutputLive,
 	}
 }
 
@@ -241,14 +239,6 @@ func networkOptions() []option {
 			o.libraryDir = v
 			return nil
 		})},
-		{names: []string{"network"}, values: []string{"auto|host|tap"}, env: "LAM_NETWORK", help: "between nodes, use the hosts' own network or a switch in user space; see below (default auto)", set: one(func(o *options, v string) error {
-			return word(&o.network, v, job.NetworkAuto, job.NetworkHost, job.NetworkTap)
-		})},
-		{names: []string{"promotion"}, values: []string{"auto|all|off"}, env: "LAM_PROMOTION", help: "move connections from the switch to the hosts' own TCP: those of MPI processes, all, or none. With all or off, --network auto means tap (default auto)", set: one(func(o *options, v string) error {
-			return word(&o.promote, v, promoteAuto, promoteAll, promoteOff)
-		})},
-		{names: []string{"promote"}, help: "the same as --promotion all", set: flag(func(o *options) { o.promote = promoteAll })},
-		{names: []string{"no-promote"}, help: "the same as --promotion off", set: flag(func(o *options) { o.promote = promoteOff })},
 	}
 }
 

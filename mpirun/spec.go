@@ -72,7 +72,7 @@ func (o options) spec(first job.Program, hosts []job.HostSlots) job.Spec {
 		Ranks: first.Ranks, PPN: o.ppn, MapBy: o.mapBy, RankBy: o.rankBy, Bind: o.binding(), Hosts: hosts, Spares: o.spares,
 		CkptInterval: o.ckpt, CkptAuto: o.ckptAuto, CkptSignal: o.ckptSignal, OnFailure: o.onFailure, NoSpare: o.noSpare, WarmSpare: o.warmSpare, NoQuorum: o.noQuorum, Replicas: o.replicas, Class: o.class,
 		Files: o.files, Backing: o.backing, Output: o.output, CrashRetries: o.crashRetries, Preflight: o.preflight, StdinRank: job.Rank(o.stdinRank),
-		Network: o.network, Promote: o.promote != promoteOff, PromoteMPIOnly: o.promote == promoteAuto, Fabric: o.fabric, MPILibrary: string(o.substitute),
+		Fabric: o.fabric, MPILibrary: string(o.substitute),
 	}
 }
 

@@ -71,38 +71,3 @@ func lowLimits(nodes []control.Node, spec *job.Spec) []string {
 	}
 	return out
 }
-
-// Values of --promotion.
-const (
-	promoteAuto = "auto"
-	promoteAll  = "all"
-	promoteOff  = "off"
-)
-
-// promotion turns promotion off where it cannot work, and returns what a user who asked for it has to know. To promote all
-// connections, or none, is to ask for the switch.
-func promotion(nodes []control.Node, spec *job.Spec) (text string) {
-	flag := job.Label{Batch: spec.BatchJob}.Either("--promote", "--lam-promotion")
-	asked := spec.Promote && !spec.PromoteMPIOnly
-	hasSwitch := spec.Network != job.NetworkHost && slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Network == job.NetworkTap })
-	if hasSwitch && !spec.PromoteMPIOnly {
-		spec.Network = job.NetworkTap
-	}
-	switch {
-	case spec.Fabric != "":
-		spec.Promote = false
-		text = flag + " has no effect: with --fabric, connections are closed at every checkpoint"
-	case !hasSwitch:
-		spec.Promote = false
-		text = flag + " has no effect: this job already uses the kernel's network, without a switch in user space"
-	case !spec.OutlivesLoss():
-		spec.Promote = false
-		text = flag + " has no effect: it needs a job that is recovered after a failure (--on-failure, 3 nodes)"
-	case spec.CkptInterval == 0:
-		text = flag + " waits for the second `lam checkpoint`, as periodic checkpoints are off"
-	}
-	if spec.PromoteMPIOnly = spec.PromoteMPIOnly && spec.Promote; !asked {
-		return ""
-	}
-	return text
-}

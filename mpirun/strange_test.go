@@ -46,27 +46,3 @@ func TestStrange(t *testing.T) {
 		}
 	}
 }
-
-func TestPromotionThatCannotWork(t *testing.T) {
-	for _, c := range []struct {
-		network string
-		spec    job.Spec
-		stays   bool
-		say     string
-	}{
-		{"tap", job.Spec{Promote: true, CkptInterval: 1}, true, ""},
-		{"tap", job.Spec{Promote: true}, true, "second `lam checkpoint`"},
-		{"tap", job.Spec{Promote: true, OnFailure: job.OnFailureAbort}, false, "--on-failure"},
-		{"vxlan", job.Spec{Promote: true}, false, "no effect"},
-		{"vxlan", job.Spec{}, false, ""},
-		{"tap", job.Spec{}, false, ""},
-		{"tap", job.Spec{Promote: true, PromoteMPIOnly: true}, true, ""},
-		{"tap", job.Spec{Promote: true, PromoteMPIOnly: true, OnFailure: job.OnFailureAbort}, false, ""},
-		{"vxlan", job.Spec{Promote: true, PromoteMPIOnly: true}, false, ""},
-	} {
-		said := promotion([]control.Node{{Network: c.network}}, &c.spec)
-		if c.spec.Promote != c.stays || c.spec.PromoteMPIOnly && !c.stays || !strings.Contains(said, c.say) || (said == "") != (c.say == "") {
-			t.Errorf("%+v: %q", c, said)
-		}
-	}
-}

@@ -73,16 +73,6 @@ Launchers:
 A launcher runs inside the job and is protected like the ranks. It handles all options
 except -H, --hostfile and those under "Surviving failures", and sets the exit code.
 
-Networks:
-  host  the hosts' own, at the speed of plain MPI
-  tap   a switch in user space: several times slower, but it needs only the cluster's ports
-  auto  host, or tap if a test at the start rules that out. Jobs on one node, and clusters
-        of root, of --local or of "lam boot --network", keep the cluster's kind
-
-On the switch, checkpoints promote connections to the hosts' own TCP, and a few come early
-for that. It takes a batch job, or one that is recovered after a failure. Programs then see
-the hosts' addresses on these connections, and a close takes effect up to a second late.
-
 Signals:
 Ctrl-C sends the ranks SIGTERM, and kills them after 5 s or at a second Ctrl-C. Ctrl-Z
 suspends the job, and fg resumes it. USR1 and USR2 are forwarded. If mpirun dies or hangs

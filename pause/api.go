@@ -168,7 +168,6 @@ type Report struct {
 	Copied    int64              // CaptureRecv: memory copied for it, the rest had not changed
 	Backing   string             // CaptureRecv: how the memory was kept, and why
 	Held      bool               // CaptureRecv: not all was copied: without Config.Lingered, Write before Resume; Resume: the ranks linger
-	Promoted  int                // Resume: connections that are on the hosts' own network
 	LostRanks []job.Rank         // Rollback: ranks that must be restored from their images
 	Obstacles []string           // Preflight
 	Unfit     []string           // Preflight: the obstacles that also prevent a rollback: all but descriptors

@@ -197,7 +197,7 @@ func (p *Pod) Rejoin(ctx context.Context, epoch job.Epoch, generation uint64) (*
 	return r, nil
 }
 
-// reconnect restores the connections, and gives the processes the sockets that replace promoted ones.
+// reconnect restores the connections, and gives the processes their new sockets.
 func (p *Pod) reconnect(ctx context.Context, snap *keptEpoch, generation uint64) error {
 	err := p.look(ctx, &tree.Obstacles{}) // the capture has judged them
 	if err == nil {

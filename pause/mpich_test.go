@@ -154,9 +154,6 @@ func checkpointMPI(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch) *Repo
 func TestMPICH(t *testing.T) {
 	tier.Engine(t)
 	mpiexec := progtest.NeedMPI(t)
-	if os.Getuid() != 0 {
-		t.Skip("repairing TCP connections needs CAP_NET_ADMIN in the network namespace of the ranks")
-	}
 	exe := filepath.Join(t.TempDir(), "ring")
 	if err := progtest.BuildMPI(t.Context(), ".", exe, "-O1", "testdata/c/ring.c"); err != nil {
 		t.Fatal(err)
@@ -167,7 +164,7 @@ func TestMPICH(t *testing.T) {
 	t.Setenv("GATE", gate)
 	j := startMPI(t, mpiexec, exe, 2, steps)
 	log := zerolog.New(zerolog.NewTestWriter(t))
-	pod := New(Config{Job: 1, Node: "n1", Incarnation: 1, Streams: socket.New(nil, -1, log), Log: log})
+	pod := New(Config{Job: 1, Node: "n1", Incarnation: 1, Streams: socket.NewTree(nil, log), Log: log})
 	defer func() { _ = pod.Close() }()
 	pod.SetRanks(j.ranks, j.ext)
 	dir, err := image.OpenJob(t.TempDir(), 1)

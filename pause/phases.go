@@ -199,8 +199,8 @@ func (p *Pod) Close() error {
 	return err
 }
 
-// settleStreams captures the promoted connections and promotes others, at the end of a stall. The new
-// sockets do not change the epoch: a rollback finds the epoch's sockets closed.
+// settleStreams captures the bytes in flight, at the end of a stall. Sockets that lead to relays
+// do not change the epoch: a rollback finds the epoch's sockets closed.
 //
 // Expected errors: those of socket.Set.Settle.
 func (p *Pod) settleStreams(ctx context.Context, a args, r *Report) (err error) {
@@ -209,8 +209,8 @@ func (p *Pod) settleStreams(ctx context.Context, a args, r *Report) (err error) 
 		return nil
 	}
 	begin := time.Now()
-	r.Promoted, err = p.sockets.Settle(ctx, snap.Record, a.peers, socket.Settling{
-		Name: strconv.FormatUint(uint64(snap.epoch), 10), Promote: a.promote,
+	err = p.sockets.Settle(ctx, snap.Record, a.peers, socket.Settling{
+		Name: strconv.FormatUint(uint64(snap.epoch), 10),
 		Replace: func(ctx context.Context, sockets map[uint64]int) error {
 			files := make(map[uint64]*fdstore.File, len(sockets))
 			for cookie, fd := range sockets {
@@ -219,7 +219,7 @@ func (p *Pod) settleStreams(ctx context.Context, a args, r *Report) (err error) 
 			return replaceSockets(ctx, p.inventory, snap, files)
 		},
 	})
-	if r.Promoted > 0 {
+	if len(a.peers) > 0 {
 		r.TimesMS["settle"] = timing.MS(time.Since(begin))
 	}
 	return err

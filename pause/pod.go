@@ -139,18 +139,10 @@ func (p *Pod) CaptureRecv(ctx context.Context, epoch job.Epoch) (*Report, error)
 //
 // Expected errors: ErrOrder, also when the epoch is held and not written, without
 // Config.Lingered; *Refusal when the marks do not fit (the ranks run
-// all the same; Abandon the epoch); socket.ErrTorn, with promoted connections (the ranks stay
+// all the same; Abandon the epoch); socket.ErrTorn (the ranks stay
 // frozen until a recovery).
 func (p *Pod) Resume(ctx context.Context, epoch job.Epoch, peers []socket.Mark) (*Report, error) {
 	return p.do(ctx, Event{podapi.OpResume, epoch}, args{peers: peers})
-}
-
-// ResumePromoting is Resume, but first moves connections to the hosts' own network where Config.Streams
-// can. Every pod of the job must be resumed this way.
-//
-// Expected errors: those of Resume.
-func (p *Pod) ResumePromoting(ctx context.Context, epoch job.Epoch, peers []socket.Mark) (*Report, error) {
-	return p.do(ctx, Event{podapi.OpResume, epoch}, args{peers: peers, promote: true})
 }
 
 // ResumeStopped is Resume, but leaves the processes stopped as by SIGSTOP: they execute nothing after

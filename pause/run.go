@@ -21,7 +21,6 @@ type args struct {
 	stopped    bool // of a release
 	held       bool // of a freeze
 	still      bool // likewise
-	promote    bool // of a resume
 }
 
 // do consults the state machine and performs its actions. A repeated step returns its earlier report.

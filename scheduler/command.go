@@ -62,7 +62,6 @@ type Join struct {
 	Session uint64     `json:"session"`
 	Role    Role       `json:"role"`
 	Slots   int        `json:"slots"`
-	Apart   bool       `json:"apart,omitempty"` // see Node.Apart
 
 	Machine   *job.Machine       `json:"machine,omitempty"`   // nil in the logs of earlier releases
 	Addresses *job.NodeAddresses `json:"addresses,omitempty"` // likewise
@@ -76,7 +75,7 @@ type Join struct {
 	// the same hardware address.
 	Builds uint64 `json:"builds,omitempty"`
 
-	Network string `json:"network,omitempty"` // kind of the links of its pods
+	Network string `json:"network,omitempty"` // job.NetworkHost, except in the logs of releases up to 0.5
 
 	Fresh bool `json:"fresh,omitempty"` // the node has no log: if it left earlier, it joins as a new node
 
@@ -202,9 +201,8 @@ type Commit struct {
 	SetDigest   string             `json:"set_digest"`
 	StallMS     float64            `json:"stall_ms"`
 	TimesMS     map[string]float64 `json:"times_ms,omitempty"`
-	Copies      int64              `json:"copies,omitempty"`   // bytes taken by copies of the ranks' memory, on all nodes
-	Backing     string             `json:"backing,omitempty"`  // how memory was kept, and why: for the event
-	Promoted    int                `json:"promoted,omitempty"` // connections on the hosts' own network: likewise
+	Copies      int64              `json:"copies,omitempty"`  // bytes taken by copies of the ranks' memory, on all nodes
+	Backing     string             `json:"backing,omitempty"` // how memory was kept, and why: for the event
 }
 
 // SetPace sets the checkpoint interval of a job that lets the cluster choose it.

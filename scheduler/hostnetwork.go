@@ -1,50 +1,32 @@
 package scheduler
 
 import (
+	"cmp"
 	"net/netip"
-	"slices"
 
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
 )
 
-// Values of Node.Network.
-const (
-	hostNetwork = job.NetworkHost // pods have no network namespaces
-	tapNetwork  = job.NetworkTap  // they have; but as with hostNetwork, the daemons connect supervisors
-)
-
-// hostAddresses returns job.Spec.HostAddresses for a new job. Unless the job names a network, it gets that of its nodes.
-func hostAddresses(s *State, spec *job.Spec, pods []job.PodPlacement) (all []netip.Addr, _ *apierror.Error) {
-	for _, p := range pods {
-		n := s.Nodes[p.Node]
-		if named := spec.Network == hostNetwork || spec.Network == tapNetwork; named && n.Network != spec.Network && n.Network != tapNetwork {
-			return nil, refuse(apierror.NoRoom, job.ExitConfig, "%s %s: these nodes offer only the network %s; choose auto",
-				job.Label{Batch: spec.BatchJob}.Either("--network", "--lam-network"), spec.Network, n.Network)
-		}
-		if n.Network != hostNetwork && spec.Network != hostNetwork {
-			return nil, nil
-		}
-		a, _ := netip.ParseAddr(n.Addr) // else it is not IPv4
-		if !a.Is4() || a.IsLoopback() || slices.Contains(all, a) {
-			return nil, refuse(apierror.NoRoom, job.ExitConfig,
-				"in the hosts' network each node of a job needs an IPv4 address of its own outside the loopback, and %s has %s", n.ID, n.Addr)
-		}
-		all = append(all, a)
-	}
-	return all, nil
+// hadOwnNetwork reports whether a job that is submitted in the log of a release up to 0.5 got a network of its own.
+func hadOwnNetwork(spec *job.Spec, n Node) bool {
+	return n.Network != job.NetworkHost && spec.OldNetwork != job.NetworkHost
 }
 
-// fitsNetwork refuses to restart a job in a cluster whose network it cannot have.
-func fitsNetwork(s *State, j *Job) *apierror.Error {
-	for _, n := range s.AliveNodes() {
-		switch {
-		case !j.Spec.InHostNetwork() && n.Network == hostNetwork:
-			return refuse(apierror.NoRoom, job.ExitConfig,
-				"the job began with network namespaces, and this cluster has none: restart it on nodes that allow them and /dev/net/tun, or start it afresh")
-		case j.Spec.InHostNetwork() && n.Network != hostNetwork && n.Network != tapNetwork:
-			return refuse(apierror.NoRoom, job.ExitConfig, "the job began in the hosts' network: restart it in a cluster of lam boot --network host")
+// choosePodAddress returns the virtual address of a new job's pod: that of its first host, or the one that its images have
+// from a network of its own.
+func choosePodAddress(spec *job.Spec, id job.ID, pod job.PodIndex, n Node) (netip.Addr, *apierror.Error) {
+	if hadOwnNetwork(spec, n) {
+		all, err := netip.ParsePrefix(cmp.Or(spec.OldPodRange, "10.128.0.0/10"))
+		if err != nil || !all.Addr().Is4() || all.Bits() > 16 {
+			return netip.Addr{}, refuse(apierror.Malformed, job.ExitUsage, "pod range %q: not an IPv4 network", spec.OldPodRange)
 		}
+		first, networks := all.Masked().Addr().As4(), job.ID(1)<<(16-all.Bits())
+		return netip.AddrFrom4([4]byte{first[0], first[1] + byte(id%networks), byte(pod / 250), byte(pod%250 + 1)}), nil //nolint:gosec // a /16 for each job
 	}
-	return nil
+	a, _ := netip.ParseAddr(n.Addr) // else it is not IPv4
+	if !a.Is4() || a.IsLoopback() {
+		return a, refuse(apierror.NoRoom, job.ExitConfig, "each node of a job needs an IPv4 address outside the loopback, and %s has %s", n.ID, n.Addr)
+	}
+	return a, nil
 }

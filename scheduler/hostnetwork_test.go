@@ -2,7 +2,6 @@ package scheduler
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/lampause/lampause/job"
@@ -16,27 +15,17 @@ func playOn(t *testing.T, network, address string) *play {
 	return p
 }
 
-// A job keeps the addresses of its first hosts in another cluster, which must be able to give it its network.
-func TestJobKeepsItsNetwork(t *testing.T) {
-	for _, c := range []struct{ first, later, want string }{
-		{"host", "host", "10.0.0.1"},
-		{"host", "tap", "10.0.0.1"},
-		{"host", "vxlan", "began in the hosts' network"},
-		{"tap", "host", "began with network namespaces"},
-	} {
-		p := playOn(t, c.first, "10.0.0.")
+// A job keeps its addresses in another cluster, also those of the network of its own that a release gave it.
+func TestJobKeepsItsAddresses(t *testing.T) {
+	for first, want := range map[string]string{"host": "10.0.0.1", "tap": "10.129.0.1"} {
+		p := playOn(t, first, "10.0.0.")
 		p.do(Command{Submit: &Submit{Spec: testSpec(args{"n": "2"})}})
 		j := *p.st.Jobs[1]
 		j.Epochs = []Epoch{{Epoch: 1, Images: []PodImage{{Holders: []job.NodeID{"n1"}}}}}
-		later := playOn(t, c.later, "10.9.9.")
-		var got string
-		if refusal := later.try(Command{Restart: &Restart{Job: j}}); refusal != nil {
-			got = refusal.Text
-		} else {
-			got = later.st.Book(later.st.Jobs[1])[0].IP.String()
-		}
-		if !strings.Contains(got, c.want) {
-			t.Errorf("from %s to %s: %s; want %s", c.first, c.later, got, c.want)
+		later := playOn(t, "host", "10.9.9.")
+		later.do(Command{Restart: &Restart{Job: j}})
+		if got := later.st.Jobs[1].Pods[0].IP.String(); got != want {
+			t.Errorf("begun on %s: %s, want %s", first, got, want)
 		}
 	}
 }
@@ -49,30 +38,22 @@ func TestHostNetworkNeedsAddresses(t *testing.T) {
 	}
 }
 
-// The command alone decides. Those of releases name no network, and replay to that of the nodes.
-func TestSubmitNamesNetwork(t *testing.T) {
-	for _, c := range []struct{ nodes, asked, want string }{
-		{"tap", "", "own"},
-		{"tap", "auto", "own"},
-		{"tap", "tap", "own"},
-		{"tap", "host", "host"},
-		{"host", "", "host"},
-		{"host", "host", "host"},
-		{"host", "tap", "refused"},
-		{"vxlan", "auto", "own"},
-		{"vxlan", "host", "refused"},
-		{"vxlan", "tap", "refused"},
-		{"tap", "vxlan", "refused"},
+// The logs of releases replay to the addresses that their jobs had.
+func TestReleasedLogsKeepAddresses(t *testing.T) {
+	for _, c := range []struct{ nodes, asked, podRange, want string }{
+		{"tap", "", "", "10.129.0.1"},
+		{"tap", "auto", "", "10.129.0.1"},
+		{"tap", "tap", "172.16.0.0/12", "172.17.0.1"},
+		{"tap", "tap", "172.16.0.0/16", "172.16.0.1"},
+		{"tap", "host", "", "10.0.0.1"},
+		{"host", "", "", "10.0.0.1"},
+		{"vxlan", "auto", "", "10.129.0.1"},
 	} {
-		p, spec, got := playOn(t, c.nodes, "10.0.0."), testSpec(args{"n": "4"}), "own"
-		spec.Network = c.asked
-		if p.try(Command{Submit: &Submit{Spec: spec}}) != nil {
-			got = "refused"
-		} else if p.st.Jobs[1].Spec.InHostNetwork() {
-			got = "host"
-		}
-		if got != c.want {
-			t.Errorf("%q on %s: %s, want %s", c.asked, c.nodes, got, c.want)
+		p, spec := playOn(t, c.nodes, "10.0.0."), testSpec(args{"n": "4"})
+		spec.OldNetwork, spec.OldPodRange = c.asked, c.podRange
+		p.do(Command{Submit: &Submit{Spec: spec}})
+		if got := p.st.Jobs[1].Pods[0].IP.String(); got != c.want {
+			t.Errorf("%+v: %s", c, got)
 		}
 	}
 }

@@ -192,32 +192,22 @@ func noRoom(spec *job.Spec, rooms []room, free, total int) *apierror.Error {
 	return refuse(apierror.NoRoom, job.ExitNoNodes, "%d ranks but %s on %s: %s", spec.Processes(), have, usertext.Count(len(rooms), "node", "nodes"), strings.Join(way, ", "))
 }
 
-// newPod gives a pod its virtual identity, which stays with it wherever it goes: an IP
-// address of the range, and a hostname. The caller assigns the MAC.
+// newPod gives a pod the hostname that stays with it wherever it goes. The caller assigns IP and MAC.
 func newPod(spec *job.Spec, id job.ID, i job.PodIndex, p job.PodPlacement, boot job.Boot) Pod {
 	name := fmt.Sprintf("lam-j%v-p%d", id, i)
 	if int(i) < len(spec.Hostnames) {
 		name = spec.Hostnames[i]
 	}
-	ip := spec.PodRange.Addr(id, i)
-	if int(i) < len(spec.HostAddresses) {
-		ip = spec.HostAddresses[i]
-	}
 	return Pod{
 		Index: i, Node: p.Node, Boot: boot, Ranks: p.Ranks, Slots: p.Slots, Room: p.Room, Built: 1,
-		IP: ip, Hostname: name,
+		Hostname: name,
 	}
 }
 
-// nextMAC gives every build of a pod a hardware address never used before in the cluster, so that a stale pod
-// has a different address. The address is locally administered and contains the number of the build. Its last
-// three bytes are never all 0, because they identify the pod's network when that is a VXLAN (package
-// nodelink).
+// nextMAC gives every build of a pod a name never used before in the cluster, so that a stale pod is not taken for its
+// replacement. It has the form of a hardware address.
 func (t *txn) nextMAC() string {
 	t.s.LastBuild++
-	if t.s.LastBuild&0xffffff == 0 {
-		t.s.LastBuild++
-	}
 	n := t.s.LastBuild
 	return fmt.Sprintf("02:%02x:%02x:%02x:%02x:%02x", byte(n>>32), byte(n>>24), byte(n>>16), byte(n>>8), byte(n))
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -349,7 +350,7 @@ func adopted(id job.ID, epoch job.Epoch, pods []string) Job {
 	j := Job{ID: id, Incarnation: 4, LastEpoch: epoch, Spec: testSpec(args{"n": strconv.Itoa(2 * len(pods))})}
 	e := Epoch{Epoch: epoch, SetDigest: "d"}
 	for i, p := range pods {
-		j.Pods = append(j.Pods, Pod{Index: job.PodIndex(i), Ranks: []job.Rank{job.Rank(2 * i), job.Rank(2*i + 1)}})
+		j.Pods = append(j.Pods, Pod{Index: job.PodIndex(i), IP: netip.AddrFrom4([4]byte{10, 128 + byte(id), 0, byte(i + 1)}), Ranks: []job.Rank{job.Rank(2 * i), job.Rank(2*i + 1)}})
 		im := PodImage{Pod: job.PodIndex(i)}
 		for _, h := range strings.Split(p, ",") {
 			im.Holders = append(im.Holders, job.NodeID(h))

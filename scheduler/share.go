@@ -26,7 +26,7 @@ func (s *State) shareNode(j *Job, epoch *Epoch, l lost) job.NodeID {
 		ranks := used + j.Pods[l.pod].processes()
 		switch {
 		case slices.Contains(l.avoid, n.ID) || n.Slots == 0 || !imageFits(n, j, epoch, l.pod):
-		case beside && n.Apart || !beside && used > 0 && ranks > n.Slots:
+		case !beside && used > 0 && ranks > n.Slots:
 		case best == "" || ranks*slots < least*n.Slots:
 			best, least, slots = n.ID, ranks, n.Slots
 		}

@@ -65,8 +65,7 @@ type Node struct {
 	ByHealth  bool   `json:"by_health,omitempty"` // it is drained only because it is unhealthy
 
 	Machine *job.Machine `json:"machine,omitempty"` // what it offers to programs; nil = not known
-	Network string       `json:"network,omitempty"` // kind of the links of its pods; "" = not known
-	Apart   bool         `json:"apart,omitempty"`   // pods of one job there do not reach each other
+	Network string       `json:"network,omitempty"` // "host"
 
 	Addresses *job.NodeAddresses `json:"addresses,omitempty"` // nil = not known
 }

@@ -75,9 +75,6 @@ func (t *txn) commit(c *Commit) *apierror.Error {
 	if c.Backing != "" {
 		data["backing"] = c.Backing
 	}
-	if c.Promoted > 0 {
-		data["promoted"] = c.Promoted
-	}
 	t.event(Event{Name: "checkpoint.committed", Job: j.ID, Epoch: c.Epoch, Data: data})
 	t.changed(j.ID)
 	return nil

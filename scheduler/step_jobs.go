@@ -26,10 +26,6 @@ func (t *txn) submit(c *Submit) *apierror.Error {
 	if r != nil {
 		return r
 	}
-	if spec.HostAddresses, r = hostAddresses(t.s, &spec, pods); r != nil {
-		return r
-	}
-	spec.Promote = spec.Promote && !spec.InHostNetwork()
 	spec.FirstHosts = firstHosts(t.s.Nodes, &spec, pods)
 	if spec.Launcher != "" {
 		spec.Ranks, spec.Crowded = len(pods), t.s.crowded(pods)
@@ -39,6 +35,9 @@ func (t *txn) submit(c *Submit) *apierror.Error {
 	j := &Job{ID: id, Key: c.Key, Life: c.Key, Spec: spec, State: job.Starting, Incarnation: 1, SubmittedMS: t.at, FromStart: c.FromStart}
 	for i, p := range pods {
 		j.Pods = append(j.Pods, newPod(&spec, id, job.PodIndex(i), p, t.s.Nodes[p.Node].Boot))
+		if j.Pods[i].IP, r = choosePodAddress(&spec, id, job.PodIndex(i), t.s.Nodes[p.Node]); r != nil {
+			return r
+		}
 		j.Pods[i].MAC = t.nextMAC()
 	}
 	if unfit := t.s.misfits(j.nodes(), []home{{pids: j.Spec.PIDs}}); len(unfit) > 0 { // its process ids were given
@@ -57,16 +56,9 @@ func (t *txn) submit(c *Submit) *apierror.Error {
 	return nil
 }
 
-// admissible refuses a job whose pods would not reach each other, or whose failure
-// policy this cluster is too small for.
+// admissible refuses a job whose failure policy this cluster is too small for.
 func (s *State) admissible(spec *job.Spec) *apierror.Error {
 	alive := s.AliveNodes()
-	for _, n := range alive { // a node that reports no network runs an older version
-		if n.Network != alive[0].Network && n.Network != "" && alive[0].Network != "" {
-			return refuse(apierror.NoRoom, job.ExitConfig, "pods of %s have a %s network and those of %s a %s one: start lamd on all nodes with the same --network",
-				alive[0].ID, alive[0].Network, n.ID, n.Network)
-		}
-	}
 	if spec.OnFailure == job.OnFailurePause && spec.CkptInterval > 0 && len(alive) < 3 {
 		return refuse(apierror.NoRoom, job.ExitNoNodes,
 			"--on-failure pause needs 3 nodes to agree, and this cluster has %d: add a node or spare, or use --on-failure abort or --ckpt-interval off", len(alive))
@@ -234,7 +226,7 @@ func (t *txn) restart(c *Restart) *apierror.Error {
 	if o := t.s.twin(j); o != 0 {
 		return refuse(apierror.Busy, job.ExitUsage, "this job goes on as job %v: end it before restarting it", o)
 	}
-	if r := cmp.Or(isPutAway(j), fitsNetwork(t.s, j)); r != nil {
+	if r := isPutAway(j); r != nil {
 		return r
 	}
 	t.refind(j, c.Job.Epochs)
@@ -323,8 +315,10 @@ func (t *txn) adopt(from *Job) (*Job, *apierror.Error) {
 		LastEpoch: from.LastEpoch, Shared: from.Shared, Recoveries: from.Recoveries, Restarts: from.Restarts, Retired: true, KeepImages: true,
 		Moves: from.Moves, SubmittedMS: from.SubmittedMS, Notes: WorstNotes(from.Notes),
 	}
-	for i, p := range from.Pods { // pods keep their old names, which the ranks know
-		j.Pods = append(j.Pods, newPod(&j.Spec, cmp.Or(j.Born, j.ID), job.PodIndex(i), job.PodPlacement{Ranks: p.Ranks, Slots: p.Slots, Room: p.Room}, 0))
+	for i, p := range from.Pods { // pods keep their old names and addresses, which the ranks know
+		pod := newPod(&j.Spec, cmp.Or(j.Born, j.ID), job.PodIndex(i), job.PodPlacement{Ranks: p.Ranks, Slots: p.Slots, Room: p.Room}, 0)
+		pod.IP = p.IP
+		j.Pods = append(j.Pods, pod)
 	}
 	for _, e := range from.Epochs {
 		if len(e.Images) != len(j.Pods) {

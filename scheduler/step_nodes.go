@@ -29,7 +29,7 @@ func (t *txn) join(c *Join) *apierror.Error {
 			old = t.s.Nodes[c.Node]
 		}
 	}
-	n := Node{ID: c.Node, Addr: c.Addr, Boot: c.Boot, Session: c.Session, Role: c.Role, Slots: c.Slots, State: Alive, Machine: c.Machine, Network: c.Network, Apart: c.Apart}
+	n := Node{ID: c.Node, Addr: c.Addr, Boot: c.Boot, Session: c.Session, Role: c.Role, Slots: c.Slots, State: Alive, Machine: c.Machine, Network: c.Network}
 	if n.Addresses = c.Addresses; n.Role == "" {
 		n.Role = Compute
 	}

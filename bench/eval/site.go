@@ -63,7 +63,7 @@ func (p *Plan) enter(ctx context.Context, n int) (*site, error) {
 		return nil, err
 	}
 	// With the spare at least three, to agree on a loss.
-	c, err := bench.Boot(ctx, bench.BootOptions{Lam: p.Lam, Dir: dir, Nodes: max(2, n), Spares: 1, Slots: 1, Network: job.NetworkHost})
+	c, err := bench.Boot(ctx, bench.BootOptions{Lam: p.Lam, Dir: dir, Nodes: max(2, n), Spares: 1, Slots: 1})
 	leave := func(ctx context.Context) error {
 		if c != nil {
 			if err := c.Halt(ctx); err != nil {

@@ -26,7 +26,7 @@ func measurePairing() (c PairingCost, err error) {
 	const ends, rounds = 128, 200
 	var marks [2][]socket.Mark
 	for i := range ends {
-		m := socket.Mark{Rank: job.Rank(30000 + i), Cookie: 1 << 24, State: unix.BPF_TCP_ESTABLISHED, WriteSeq: 3e9, RcvNxt: 3e9, Promoted: true, Hosted: true, Room: 2 << 20}
+		m := socket.Mark{Rank: job.Rank(30000 + i), State: unix.BPF_TCP_ESTABLISHED, WriteSeq: 3e9, RcvNxt: 3e9}
 		m.Local, m.Remote = fmt.Sprint("10.128.16.101:", 40000+i), fmt.Sprint("10.128.16.102:", 1024+i)
 		marks[0] = append(marks[0], m)
 		m.Local, m.Remote = m.Remote, m.Local

@@ -104,7 +104,7 @@ func (l *life) enter(ctx context.Context) (err error) {
 	words := []string{l.Lam, "restart", theJob.String(), "--attach"}
 	whole := context.WithoutCancel(ctx) // a boot that is killed halfway could not be halted
 	if first {
-		l.cluster, err = bench.Boot(whole, bench.BootOptions{Lam: l.Lam, Dir: l.home, Nodes: max(2, l.Ranks), Spares: 1, Slots: 1, Network: job.NetworkHost})
+		l.cluster, err = bench.Boot(whole, bench.BootOptions{Lam: l.Lam, Dir: l.home, Nodes: max(2, l.Ranks), Spares: 1, Slots: 1})
 		words = slices.Concat([]string{
 			l.Lam, "run", "-n", strconv.Itoa(l.Ranks), "-ppn", "1", "--stdin", "none", "--on-failure", "pause",
 			"--ckpt-interval", l.Interval.String(),

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/spf13/pflag"
+
 	"github.com/lampause/lampause/internal/api/config"
 	"github.com/lampause/lampause/internal/api/paths"
 	"github.com/lampause/lampause/job"
@@ -69,22 +71,13 @@ func (s *Settings) Lamd() (string, error) {
 	return p, nil
 }
 
-// PodRange returns the addresses for pods that the option or else the setting names; empty for the default.
-func (s *Settings) PodRange(option string) (job.PodRange, error) {
-	r, name, exit := job.PodRange(option), "--pod-range", job.ExitUsage
-	if r == "" {
-		r, name, exit = job.PodRange(s.Env.Get("LAM_POD_RANGE")), "LAM_POD_RANGE", job.ExitConfig
+// IgnoreNetworkFlags accepts the flags that chose a network up to release 0.5, with a notice: queued and stored scripts have them.
+func IgnoreNetworkFlags(f *pflag.FlagSet, names ...string) {
+	for _, name := range names {
+		f.Func(name, "", func(string) error {
+			_, err := fmt.Fprintf(os.Stderr, "lam: --%s has no effect: %s\n", name, job.OneNetwork)
+			return err
+		})
+		_ = f.MarkHidden(name) // it exists
 	}
-	if err := r.Validate(); err != nil {
-		return "", WithExit(exit, fmt.Errorf("%s: %w", name, err))
-	}
-	return r, nil
-}
-
-// PodRangeArgs returns the arguments that give daemons the range.
-func PodRangeArgs(r job.PodRange) []string {
-	if r == "" {
-		return nil
-	}
-	return []string{"--pod-range", string(r)}
 }

@@ -56,7 +56,7 @@ func (c Config) test(ctx context.Context, checks []doctor.Result) (all []doctor.
 	var trials sync.WaitGroup
 	trials.Go(func() { f.rollback = w.try(ctx, "rollback", p, rollback) })
 	trials.Go(func() { f.restart = w.try(ctx, "restart", p, restart) })
-	if f.cluster.err = errNoLocalCluster; !doctor.UsesHostNetwork(checks) {
+	if f.cluster.err = errNoLocalCluster; !doctor.ForbidsLocalCluster(checks) {
 		trials.Go(func() { f.cluster = w.try(ctx, "cluster", p, loseNode) })
 	}
 	trials.Wait()
@@ -70,5 +70,5 @@ func (c Config) test(ctx context.Context, checks []doctor.Result) (all []doctor.
 	if err := w.remove(); err != nil {
 		all = append(all, doctor.Result{Check: "cleanup", Status: doctor.Warn, Detail: err.Error(), Cure: "rm -r " + w.dir + " " + w.temp})
 	}
-	return append(all, f.verdicts(doctor.Tun())...)
+	return append(all, f.verdicts()...)
 }

@@ -15,7 +15,6 @@ import (
 	"syscall"
 
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/doctor"
 )
 
 // outcome is what a trial found.
@@ -191,11 +190,7 @@ func (t *trial) inCluster(ctx context.Context, jobs func() error) (err error) {
 		defer cancel()
 		err = cmp.Or(err, t.run(ctx, t.lam, "halt", "--purge"))
 	}()
-	boot := []string{t.lam, "boot", "--local=2", "--spares=1", "--slots=1"}
-	if doctor.Tun().Status == doctor.OK {
-		boot = append(boot, "--network", doctor.Tap) // as between the hosts of a batch job
-	}
-	if err := t.run(ctx, boot...); err != nil {
+	if err := t.run(ctx, t.lam, "boot", "--local=2", "--spares=1", "--slots=1"); err != nil {
 		return err
 	}
 	return jobs()

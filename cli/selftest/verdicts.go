@@ -25,11 +25,11 @@ type findings struct {
 // untried returns the verdicts when err keeps all trials from starting.
 func (f findings) untried(err error) []doctor.Result {
 	f.rollback.err, f.restart.err, f.cluster.err = err, err, err
-	return f.verdicts(doctor.Result{})
+	return f.verdicts()
 }
 
-func (f findings) verdicts(tun doctor.Result) []doctor.Result {
-	return []doctor.Result{f.oneNode(), f.severalNodes(tun), f.files(), f.incremental()}
+func (f findings) verdicts() []doctor.Result {
+	return []doctor.Result{f.oneNode(), f.severalNodes(), f.files(), f.incremental()}
 }
 
 func passed(name, detail string) doctor.Result {
@@ -60,9 +60,9 @@ func (f findings) oneNode() doctor.Result {
 	return passed(doctor.OneNode, f.program+": checkpoint, rollback and restart")
 }
 
-var errNoLocalCluster = errors.New("possible in the hosts' own network; not tried, as a cluster inside this machine needs network namespaces")
+var errNoLocalCluster = errors.New("possible on real hosts; not tried, as a cluster inside this machine needs network namespaces")
 
-func (f findings) severalNodes(tun doctor.Result) doctor.Result {
+func (f findings) severalNodes() doctor.Result {
 	if errors.Is(f.cluster.err, errNoLocalCluster) {
 		if f.oneNode().Status != doctor.OK {
 			return notTried(doctor.SeveralNodes)
@@ -76,10 +76,6 @@ func (f findings) severalNodes(tun doctor.Result) doctor.Result {
 		return f.failed(doctor.SeveralNodes, doctor.Missing, f.cluster.err, f.cluster.output)
 	}
 	r := passed(doctor.SeveralNodes, f.program+": survived the loss of a node, in a cluster inside this machine")
-	if tun.Status != doctor.OK {
-		r.Status, r.Cure = doctor.Warn, tun.Cure
-		r.Detail += "; real hosts behind a firewall also need /dev/net/tun"
-	}
 	return r
 }
 

@@ -74,8 +74,6 @@ type aftermath struct {
 }
 
 // New returns the Programs of a pod that has none yet, and starts to listen for them.
-//
-// Precondition: the caller is in the network namespace of the pod.
 func New(cfg Config) (*Programs, error) {
 	cfg.Patience = cmp.Or(cfg.Patience, wishes.Patience)
 	p := &Programs{cfg: cfg}

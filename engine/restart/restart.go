@@ -56,7 +56,7 @@ type Pod struct {
 	Standby   *Standby          // may be set before Build, if it was brought to the image
 }
 
-// Connect recreates the connections of an image. It precedes Build, or is called by its Ahead.Await.
+// Connect recreates the connections of an image. It precedes Build, or is called as its Ahead.Connect.
 func (p *Pod) Connect(ctx context.Context, streams *socket.Streams, m *image.Manifest, inc job.Incarnation) (err error) {
 	p.Sockets, err = streams.Restore(ctx, socket.FromDescriptions(m.Descriptions), nil, uint64(inc))
 	return err

@@ -12,7 +12,6 @@ import (
 	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/intercept/netcall"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/kernel/netnames"
 	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/mpi/remote"
 )
@@ -50,10 +49,8 @@ type Host struct {
 	// (package remote), which is empty for other jobs.
 	Hosts   []remote.Host
 	Program string
-	// Network is set if Config.Calls serves socket calls. It is the zero Pod unless the sandbox is in the network of its node.
+	// Network is set if Config.Calls serves socket calls.
 	Network *netcall.Pod
-	// Redirects may be set for any other sandbox.
-	Redirects *netnames.Redirects
 }
 
 // Serve is the body of init: pid 1 of the namespaces that Launch made. It returns when the caller is gone.
@@ -72,9 +69,6 @@ func Serve(ctx context.Context) error {
 		}
 		if s.Host != nil && s.Host.Network != nil {
 			witness.ShareNetwork(&files, *s.Host.Network, networkFD)
-		}
-		if s.Host != nil && s.Host.Redirects != nil {
-			files.Redirect = s.Host.Redirects.Replace
 		}
 		if !s.Lasting {
 			context.AfterFunc(ctx, end)

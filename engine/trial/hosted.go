@@ -40,8 +40,8 @@ func renameSockets(m *image.Manifest) {
 
 // connectAlone restores the connections of the pod self on the loopback. Those to other pods get an end that no process has, so
 // that they are made and refilled as in a recovery.
-func connectAlone(ctx context.Context, plain *socket.Streams, m *image.Manifest, self netip.Addr) (*socket.Restored, error) {
-	streams, sockets, err := plain.OnHost(self, nil, func() []int { return nil }, func(int) bool { return false })
+func connectAlone(ctx context.Context, sys *kernel.Sys, m *image.Manifest, self netip.Addr) (*socket.Restored, error) {
+	sockets, err := socket.NewHosted(socket.PodConfig{Sys: sys, Self: self})
 	if err != nil {
 		return nil, err
 	}
@@ -59,5 +59,5 @@ func connectAlone(ctx context.Context, plain *socket.Streams, m *image.Manifest,
 			Family: e.TCP.Family, SocketOptions: e.TCP.SocketOptions,
 		}})
 	}
-	return streams.Restore(ctx, rec, nil, uint64(m.Incarnation+1))
+	return sockets.Streams().Restore(ctx, rec, nil, uint64(m.Incarnation+1))
 }

@@ -96,16 +96,12 @@ func (o *order) isolate(ctx context.Context, m *image.Manifest) (*sandbox.Sandbo
 // restore rebuilds the processes, and kills them.
 func (o *order) restore(ctx context.Context, init *sandbox.Sandbox, img *image.Reader) error {
 	sys, log := kernel.New(nil), zerolog.Nop()
-	streams := socket.NewTree(sys, log)
-	if o.Pod != nil {
-		streams = socket.New(sys, -1, log)
-	}
 	var pod restart.Pod
 	var err error
 	if m := img.Manifest(); o.Hosted.IsValid() {
-		pod.Sockets, err = connectAlone(ctx, streams, m, o.Hosted)
+		pod.Sockets, err = connectAlone(ctx, sys, m, o.Hosted)
 	} else {
-		err = pod.Connect(ctx, streams, m, m.Incarnation+1)
+		err = pod.Connect(ctx, socket.NewTree(sys, log), m, m.Incarnation+1)
 	}
 	if err == nil {
 		err = pod.Build(ctx, init, img, migrate.Config{

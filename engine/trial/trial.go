@@ -50,7 +50,7 @@ type Request struct {
 	Polled  job.PolledLimit `json:"-"` // likewise
 	// Pod is set by the supervisor of a pod, to the user and group that its ranks see.
 	Pod *sandbox.Owner
-	// Hosted is the address of a pod that is in the network of its host.
+	// Hosted is the virtual address of that pod.
 	Hosted netip.Addr
 }
 

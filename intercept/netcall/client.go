@@ -21,7 +21,6 @@ type Caller struct {
 
 // Client is pod-init's side. Safe for concurrent use.
 type Client struct {
-	inherited int
 	line      *line
 	lookEvery time.Duration
 
@@ -52,16 +51,13 @@ func Dial(inherited Line, lookEvery time.Duration) (*Client, error) {
 		return nil, err
 	}
 	defer closeIfOpen(ends[1])
-	c := &Client{inherited: int(inherited), lookEvery: lookEvery, open: map[uint64]*openCall{}}
+	c := &Client{lookEvery: lookEvery, open: map[uint64]*openCall{}}
 	if c.line, err = openLine(ends[0]); err != nil {
 		return nil, err
 	}
 	go c.receive() // ends with the other end
-	return c, sendPacket(c.inherited, []byte{0}, ends[1])
+	return c, sendPacket(int(inherited), []byte{0}, ends[1])
 }
-
-// WantsAccepts reports whether the server has called RequestAccepts.
-func (c *Client) WantsAccepts() bool { return isReadable(c.inherited, 0) }
 
 // Call sends a request with a copy of socket, unless that is negative. The reply has ENOBUFS if one of the two processes is
 // out of descriptors, or the pod ends.

@@ -8,8 +8,6 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/lampause/lampause/internal/kernel"
 )
 
 // message is one step of a call. With neither Request nor Reply, it is ready, commit or cancel.
@@ -117,13 +115,6 @@ func receivePacket(socket int, packet []byte) (n, fd int, err error) {
 		}
 	}
 	return n, -1, nil
-}
-
-// isReadable reports whether a packet has come within waitMS milliseconds; -1 is no limit.
-func isReadable(socket, waitMS int) bool {
-	var sys *kernel.Sys
-	ready, err := sys.Poll(socket, unix.POLLIN, waitMS)
-	return err == nil && ready&unix.POLLIN != 0
 }
 
 func closeIfOpen(fd int) {

@@ -1,5 +1,5 @@
-// Package netcall carries socket calls from pod-init, which intercepts them, to the supervisor, which makes them: with
-// translated addresses in the hosts' network (lamd/pod/hostnet), and for connections that the supervisor holds in any.
+// Package netcall carries socket calls from pod-init, which intercepts them, to the supervisor, which makes them with
+// translated addresses (lamd/pod/hostnet).
 //
 // All calls share one socket pair, which only these two processes have:
 //
@@ -80,20 +80,8 @@ type Pod struct {
 	netnames.Table `json:"table"`
 
 	Self   netip.Addr
-	All    []netip.Addr // of the job's pods; they stand in for a Table that is missing
-	Suffix string       // of lampause's abstract sockets in this pod
-	Guards bool         // the connections of MPI processes may get guards
-}
-
-// WithTable fills in a missing Table.
-func (p Pod) WithTable() Pod {
-	if p.Pods == nil {
-		p.Table = netnames.Table{Self: p.Self, Pods: map[netip.Addr]netip.Addr{}}
-		for _, a := range p.All {
-			p.Pods[a] = a
-		}
-	}
-	return p
+	Suffix string // of lampause's abstract sockets in this pod
+	Guards bool   // the connections of MPI processes may get guards
 }
 
 // LoadsMPI reports whether a process has loaded the library of MPICH or Open MPI, or of an MPI that names its files like

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -17,9 +16,7 @@ type Server struct {
 	// File is for pod-init to inherit.
 	File *os.File
 
-	socket    int // the other end of File
-	dialed    atomic.Bool
-	requested atomic.Bool
+	socket int // the other end of File
 }
 
 // NewServer returns a server, which lasts as long as the process.
@@ -33,19 +30,10 @@ func NewServer() (*Server, error) {
 	return &Server{socket: ends[0], File: os.NewFile(uintptr(ends[1]), "calls")}, nil //nolint:gosec // a descriptor
 }
 
-// RequestAccepts has pod-init send all calls of accept(2) from now on. It returns false if pod-init intercepts no calls.
-func (s *Server) RequestAccepts() bool {
-	if !s.requested.Load() && (isReadable(s.socket, 0) || s.dialed.Load()) {
-		s.requested.Store(sendPacket(s.socket, []byte{0}, -1) == nil) // the packet stays unread
-	}
-	return s.requested.Load()
-}
-
 // Serve passes each call to handle until ctx ends. Other calls wait until handle returns; Finish may follow later.
 func (s *Server) Serve(ctx context.Context, handle func(*Call)) error {
 	defer context.AfterFunc(ctx, func() { _ = unix.Shutdown(s.socket, unix.SHUT_RD) })()
 	for {
-		s.dialed.Store(isReadable(s.socket, -1))
 		_, fd, err := receivePacket(s.socket, make([]byte, 1))
 		if ctx.Err() != nil {
 			closeIfOpen(fd)

@@ -3,6 +3,7 @@ package kernel
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"time"
 	"unsafe"
@@ -203,4 +204,23 @@ func (a *Announcer) give(id uint64, fd, number int, flags uint32, closeOnExec bo
 		return -1, fmt.Errorf("give a descriptor: %w", ErrGone)
 	}
 	return -1, wrap("give a descriptor", 0, errno)
+}
+
+// InheritsListener reports whether another program's seccomp listener is on this process's filters. Only one of them can
+// have a listener.
+func InheritsListener() bool {
+	if mode, err := unix.PrctlRetInt(unix.PR_GET_SECCOMP, 0, 0, 0, 0); err == nil && mode == 0 {
+		return false
+	}
+	result := make(chan error)
+	go func() {
+		runtime.LockOSThread()                               // the thread ends with the goroutine, and its filter with it
+		_ = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) // else the filter is refused
+		listener, err := Announce([]unix.SockFilter{{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW}})
+		if err == nil {
+			err = unix.Close(listener.FD())
+		}
+		result <- err
+	}()
+	return errors.Is(<-result, unix.EBUSY)
 }

@@ -212,8 +212,7 @@ func (s *Sys) Bind(fd int, sa unix.Sockaddr) error {
 	return s.do("bind", 0, func() error { return unix.Bind(fd, sa) })
 }
 
-// Connect connects a socket. Under TCP_REPAIR it completes at once and no
-// packet is sent.
+// Connect connects a socket.
 //
 // Expected errors: *Error with ENETUNREACH, EADDRNOTAVAIL (the connection
 // exists).

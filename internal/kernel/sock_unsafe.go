@@ -8,8 +8,8 @@ import (
 )
 
 // Disconnect takes a TCP socket back to the closed state: queues are emptied,
-// the port is given back unless it was bound explicitly. Under repair mode no
-// packet is sent; otherwise the peer is reset. The descriptor, its epoll
+// the port is given back unless it was bound explicitly. The peer is
+// reset. The descriptor, its epoll
 // registrations and SO_COOKIE stay. SO_ERROR holds ECONNABORTED afterwards.
 //
 // Expected errors: *Error with EBUSY while a thread waits inside the socket
@@ -85,7 +85,7 @@ func (s *Sys) SockFilter(fd int) ([]byte, error) {
 // Expected errors: *Error with EPERM (SO_LOCK_FILTER), EINVAL.
 func (s *Sys) SetSockFilter(fd int, program []byte) error {
 	if len(program) == 0 {
-		return s.TCPAcceptAll(fd)
+		return s.do("setsockopt SO_DETACH_FILTER", 0, func() error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0) })
 	}
 	const instruction = int(unsafe.Sizeof(unix.SockFilter{}))
 	if len(program)%instruction != 0 {
@@ -93,5 +93,7 @@ func (s *Sys) SetSockFilter(fd int, program []byte) error {
 	}
 	list := make([]unix.SockFilter, len(program)/instruction)
 	copy(unsafe.Slice((*byte)(unsafe.Pointer(&list[0])), len(program)), program)
-	return s.attach(fd, list)
+	return s.do("setsockopt SO_ATTACH_FILTER", 0, func() error {
+		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(list)), Filter: &list[0]}) //nolint:gosec // the kernel checks it
+	})
 }

@@ -62,8 +62,7 @@ func ended(s *Sys, op string, pid int, err error) error {
 	}
 	switch op {
 	case "ptrace getregs", "ptrace setregs", "ptrace detach", "ptrace getregset xstate", "pidfd_getfd", "kcmp",
-		"getsockname", "setsockopt", "setsockopt TCP_REPAIR", "setsockopt TCP_REPAIR_OFF", "setsockopt TCP_REPAIR_QUEUE",
-		"setsockopt SO_ATTACH_FILTER", "setsockopt SO_DETACH_FILTER", "bind", "epoll_ctl add",
+		"getsockname", "setsockopt", "bind", "epoll_ctl add",
 		"pread /proc/pid/mem", "pwrite /proc/pid/mem", "clear soft-dirty", "uffd register":
 		progressed(s)
 	}

@@ -55,25 +55,6 @@ func (s *Sys) TCPDestroyAll(netns int) (n int, err error) {
 	return n, err
 }
 
-// TCPAny reports whether the caller's namespace has an IPv4 socket in one of the states, which are those of
-// unix.BPF_TCP_*. Unlike /proc/net/tcp, it costs little for each socket in another state.
-//
-// Expected errors: *Error with ENOENT (kernel without CONFIG_INET_TCP_DIAG).
-func (s *Sys) TCPAny(states ...int) (found bool, err error) {
-	var set uint32
-	for _, state := range states {
-		set |= 1 << state
-	}
-	request := diagRequest(diagByFamily, unix.NLM_F_DUMP, unix.AF_INET, unix.IPPROTO_TCP, set, make([]byte, diagIDLen))
-	err = s.do("sock_diag tcp", 0, func() error {
-		return diagQuery(-1, request, func([]byte) (bool, error) {
-			found = true
-			return true, nil
-		})
-	})
-	return found, err
-}
-
 // id lays t out as struct inet_diag_sockid: ports (big endian), addresses,
 // interface, and a cookie of ones, which means any.
 func (t TCPTuple) id() []byte {

@@ -18,16 +18,14 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// ShareNetwork has the socket calls of the processes sent to the supervisor; only accept(2) for the zero pod, which has a
-// network namespace. It precedes Open.
+// ShareNetwork has the socket calls of the processes sent to the supervisor. It precedes Open.
 func ShareNetwork(w *Witness, pod netcall.Pod, supervisor netcall.Line) {
-	w.network = socketCalls{&addresses.Network{Pod: pod.WithTable()}, pod.Self.IsValid(), supervisor}
+	w.network = socketCalls{&addresses.Network{Pod: pod}, supervisor}
 }
 
 // socketCalls is what ShareNetwork has set.
 type socketCalls struct {
 	handler   *addresses.Network
-	onHost    bool
 	inherited netcall.Line
 }
 
@@ -36,12 +34,10 @@ type socketCalls struct {
 func (w *Witness) intercept(files intercept.Handler, installed func()) error {
 	overrule := new(exec.Handler)
 	handlers := []intercept.Handler{&w.status, overrule}
-	if w.network.onHost {
+	if w.network.handler != nil {
 		overrule.Link = w.network.handler.Link
 		w.network.handler.Histories = addresses.NewHistories()
 		handlers = append(handlers, w.network.handler.Histories, w.network.handler)
-	} else if w.network.handler != nil {
-		handlers = append(handlers, addresses.Accepts{Network: w.network.handler})
 	}
 	if w.Redirect != nil {
 		handlers = append(handlers, addresses.Redirect(w.Redirect))
@@ -57,7 +53,7 @@ func (w *Witness) intercept(files intercept.Handler, installed func()) error {
 		handlers = append(handlers, files)
 	}
 	err := w.layer.Start(intercept.Config{
-		Handlers: handlers, Editor: overrule, Watch: seenRules, Installed: installed, NewCall: w.pending.finish,
+		Handlers: handlers, Editor: overrule, Watch: seenRules, Installed: installed, NewCall: w.pending.finish, Required: w.network.handler != nil,
 		Report: func(err error) { w.outside.add(&w.outside.unseen, err.Error()) },
 	})
 	if err == nil && w.network.handler != nil {
@@ -69,11 +65,11 @@ func (w *Witness) intercept(files intercept.Handler, installed func()) error {
 // Interception is the pid1.Interception of the witness. Where /proc does not count seccomp filters, it intercepts calls
 // even without a journal: else a checkpoint would miss the program's own.
 func (w *Witness) Interception() (first []unix.SockFilter, attach func(pid int) error) {
-	if !w.layer.Tried() && (w.network.onHost || w.Redirect != nil || !kernel.SeccompCount.Available()) {
+	if !w.layer.Tried() && (w.network.handler != nil || w.Redirect != nil || !kernel.SeccompCount.Available()) {
 		_ = w.intercept(nil, func() {}) // where that is forbidden, so are the program's filters
 	}
-	if w.network.onHost && !w.layer.Active() { // other users could reach its ports
-		return intercept.Refuse(fmt.Errorf("intercept its socket calls, which a job without network namespaces needs (see lam doctor): %w", unix.EPERM))
+	if w.network.handler != nil && !w.layer.Active() { // other users could reach its ports
+		return intercept.Refuse(fmt.Errorf("intercept its socket calls, which a job in a cluster needs (see lam doctor): %w", unix.EPERM))
 	}
 	return w.layer.Interception()
 }
@@ -98,7 +94,7 @@ func (w *Witness) prepareShow(t *fileid.Table) error {
 
 // watchUDP carries out WatchUDP.
 func watchUDP(w *Witness, numbers []int) error {
-	if !w.network.onHost {
+	if w.network.handler == nil {
 		return nil
 	}
 	w.network.handler.WatchUDP(numbers)

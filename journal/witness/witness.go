@@ -67,7 +67,7 @@ func (w *Witness) Handle(question []byte) func() ([]byte, error) {
 		err = watchUDP(w, o.Numbers)
 	case o.Op == Show:
 		a, err = w.show(o.Identities)
-	case o.Op == Histories && w.network.onHost && w.layer.Active():
+	case o.Op == Histories && w.network.handler != nil && w.layer.Active():
 		a.Histories = w.network.handler.Histories.Fetch(o.Sockets)
 	case o.Op == Swap && w.layer.Active():
 		a.Swapped, err = w.layer.Swap()

@@ -59,10 +59,6 @@ type Config struct {
 	Site    string // configuration file of the machine
 	Log     zerolog.Logger
 
-	PodRange job.PodRange // of new jobs
-
-	PreferHostNetwork bool // on nodes with a switch, job.NetworkAuto means the hosts' network wherever that works
-
 	// Readings returns the progress of the nodes with a job.
 	Readings func(*scheduler.Job) []meter.Reading
 
@@ -211,7 +207,6 @@ func (a *API) submit(r *http.Request) (any, error) {
 		return nil, apierror.New(apierror.Malformed, "malformed job: %w", err)
 	}
 	spec.UID, spec.GID, spec.Groups = c.UID, c.GID, c.Groups
-	spec.PodRange = a.cfg.PodRange
 	if err := spec.Validate(); err != nil {
 		return nil, apierror.New(apierror.Malformed, "%w", err)
 	}
@@ -227,10 +222,6 @@ func (a *API) submit(r *http.Request) (any, error) {
 	if key == "" {
 		key = rand.Text()
 	}
-	notice, err := a.chooseNetwork(r.Context(), &spec)
-	if _, repeated := a.cfg.State().Keys[key]; err != nil && !repeated {
-		return nil, err
-	}
 	if err := a.applyRepeatable(r.Context(), scheduler.Command{Submit: &scheduler.Submit{Key: key, Spec: spec, FromStart: true}}); err != nil {
 		return nil, err
 	}
@@ -238,7 +229,7 @@ func (a *API) submit(r *http.Request) (any, error) {
 	if !ok {
 		return nil, fmt.Errorf("submit: the log took the job but does not know it")
 	}
-	return control.Submitted{Job: id, Notice: notice}, nil
+	return control.Submitted{Job: id}, nil
 }
 
 // smallestPIDMax returns the smallest pid_max of the living nodes, as a recovery may take a job to any of them.

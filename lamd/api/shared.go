@@ -158,9 +158,6 @@ func ownerOf(ctx context.Context, j *scheduler.Job) control.Caller {
 // why an urgent job becomes a normal one: its owner may have written anything to the images, or may
 // since have lost the right to run urgent jobs.
 func (a *API) begin(ctx context.Context, cmd scheduler.Restart, j *scheduler.Job, dir, former string) (normal string, err error) {
-	if err := a.checkNetwork(ctx, j); err != nil {
-		return "", err
-	}
 	if j.Spec.Class == job.ClassUrgent {
 		if no := a.mayDisplace(ctx, ownerOf(ctx, j)); no != nil {
 			cmd.Class, normal = job.ClassNormal, no.Error()

@@ -21,7 +21,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lampause/lampause/lamd/nodelink"
+	"github.com/lampause/lampause/mpi/fabriccheck"
 )
 
 // Status of a Result.
@@ -60,10 +60,9 @@ type Config struct {
 
 	Runtime, State string // directories that a cluster would use; empty: not known
 
-	// Network is the kind of links of pods, "" = that of a local cluster. With another
-	// kind the machine is to be one of many hosts: what users build programs with may be
-	// elsewhere, and is not looked for.
-	Network string
+	// Host says that the machine is to be one of many hosts, and to have no local cluster. What users build programs with
+	// may be elsewhere, and is not looked for.
+	Host bool
 
 	FabricSettings []string // variables for the check of RDMA, besides those of this process
 }
@@ -77,18 +76,18 @@ func Run(ctx context.Context, c Config) []Result {
 	if Cure(all, OneNode) == "" { // else a job cannot start, for a reason that is known
 		all = append(all, c.tryEngine(ctx)...)
 	}
-	if Healthy(kinds) && !UsesHostNetwork(kinds) {
+	if Healthy(kinds) && (c.Host || !ForbidsLocalCluster(kinds)) {
 		all = append(all, c.stages(ctx)...)
 	}
 	all = append(all, limits()...)
 	all = append(all, c.room()...)
-	if c.Network != "" {
+	if all = append(all, jobNetwork()); c.Host {
 		return all
 	}
-	if !UsesHostNetwork(kinds) {
-		all = append(all, Tun(), jobNetwork())
+	if !ForbidsLocalCluster(kinds) {
+		all = append(all, tun())
 	}
-	all = append(all, checkSite(ctx, nodelink.RDMA())...)
+	all = append(all, checkSite(ctx, fabriccheck.RDMA())...)
 	all = append(all, programs(ctx)...)
 	return append(all, mpiccOwner(ctx)...)
 }

@@ -16,7 +16,6 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/cpus"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/mpi/companion"
 	"github.com/lampause/lampause/mpi/fabriccheck"
 	"github.com/lampause/lampause/mpi/rankenv"
@@ -25,10 +24,8 @@ import (
 const (
 	checkFabric = "RDMA from a pod"
 
-	cureVerbs  = "for --fabric rdma, root: install libibverbs with the adapter's driver (rdma-core), and let users open /dev/infiniband/uverbs*; " + cureShared
-	cureShared = "`rdma system` must say \"netns shared\""
-	cureFabric = "--fabric rdma would fall back to TCP. " + cureShared + ". For RoCE, the drivers of MLNX_OFED and DOCA may refuse " +
-		"other network namespaces, unlike the kernel's own. LAM_FABRIC_DEVICE chooses the adapter"
+	cureVerbs  = "for --fabric rdma, root: install libibverbs with the adapter's driver (rdma-core), and let users open /dev/infiniband/uverbs*"
+	cureFabric = "--fabric rdma would fall back to TCP. LAM_FABRIC_DEVICE chooses the adapter"
 
 	// Exit codes of companion.FabricCheck.
 	noDevice     = fabriccheck.NoDevice
@@ -41,7 +38,7 @@ const (
 
 // fabric connects two queue pairs from the caller's namespaces. Only --fabric rdma needs that.
 func fabric(ctx context.Context) Result {
-	links := slices.DeleteFunc(nodelink.RDMA(), func(link string) bool { return rankenv.FabricFor(link) != job.FabricRDMA })
+	links := slices.DeleteFunc(fabriccheck.RDMA(), func(link string) bool { return rankenv.FabricFor(link) != job.FabricRDMA })
 	program, err := companion.Find(companion.FabricCheck)
 	if _, lacks := companion.Find(companion.FabricLibrary); cmp.Or(err, lacks) != nil {
 		if len(links) == 0 {
@@ -51,7 +48,7 @@ func fabric(ctx context.Context) Result {
 	}
 	locked := unix.Rlimit{Cur: unix.RLIM_INFINITY}
 	_ = unix.Getrlimit(unix.RLIMIT_MEMLOCK, &locked) // the resource exists
-	if others := nodelink.RDMA(); len(links) == 0 && len(others) > 0 {
+	if others := fabriccheck.RDMA(); len(links) == 0 && len(others) > 0 {
 		return Result{Check: checkFabric, Status: OK, Detail: "not tried: --fabric rdma cannot drive " + others[0]}
 	}
 	return tryFabric(ctx, program, len(links) > 0, locked.Cur)

@@ -3,11 +3,8 @@ package doctor
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/mpi/fabriccheck"
 )
@@ -17,12 +14,6 @@ const CheckFabricHosts = "RDMA between hosts"
 
 const cureFabricHosts = "--fabric rdma would fall back to TCP between these hosts. Their ports must be in one network and partition: " +
 	"choose them with LAM_FABRIC_DEVICE and LAM_FABRIC_PKEY. For RoCE, also check the GID and LAM_FABRIC_TRAFFIC_CLASS"
-
-// NewFabricEnd returns this host's end of FabricBetween. lampause's own verbs code is tried from a network namespace of its
-// own, as ranks may have one.
-func NewFabricEnd() fabriccheck.End {
-	return fabriccheck.End{Isolation: inUserNamespace(unix.CLONE_NEWNET, os.Geteuid(), os.Getegid())}
-}
 
 // FabricBetween sends data over RDMA between each host and the next. It returns a warning for each pair that fails,
 // or else one result; none if no host has a device.

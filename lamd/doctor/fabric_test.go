@@ -21,7 +21,7 @@ func TestFabric(t *testing.T) {
 		{0, true, 64 << 10, "64 kB"},
 		{noDevice, false, 64 << 10, ""},
 		{noDevice, true, lowMemlock, "libibverbs"},
-		{1, true, unix.RLIM_INFINITY, "MLNX_OFED"},
+		{1, true, unix.RLIM_INFINITY, "LAM_FABRIC_DEVICE"},
 		{1, true, lowMemlock, "ulimit -l"},
 		{wrongSetting, true, lowMemlock, "this variable"},
 	} {

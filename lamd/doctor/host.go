@@ -48,14 +48,14 @@ func programs(ctx context.Context) []Result {
 
 const checkTun = "/dev/net/tun"
 
-// Tun tests what is needed for connections out of a job with a network namespace, and for the switch.
-func Tun() Result {
+// tun tests what is needed for connections out of a local cluster.
+func tun() Result {
 	f, err := os.OpenFile("/dev/net/tun", os.O_RDWR, 0)
 	if err == nil {
 		err = f.Close()
 	}
 	return result(checkTun, err, "open to you", Warn,
-		cureTap+"; without it ranks on one machine reach nothing outside of their job, and those on several hosts have no way around a firewall")
+		"root: modprobe tun; chmod 666 /dev/net/tun, which is the default of udev; without it the ranks of a local cluster reach nothing outside of it")
 }
 
 // limits looks at what the shell allows.

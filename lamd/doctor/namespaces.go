@@ -35,36 +35,18 @@ func namespaces() []Result {
 		{checkPIDns, "pid", unix.CLONE_NEWPID, Missing, ""},
 		{checkMountns, "mnt", unix.CLONE_NEWNS, Missing, ""},
 		{checkIPCns, "ipc", unix.CLONE_NEWIPC, Missing, ""},
-		{checkNetns, "net", unix.CLONE_NEWNET, Missing, "; one node works without them"},
+		{checkNetns, "net", unix.CLONE_NEWNET, Warn, "; only lam boot --local needs them"},
 		{"UTS namespaces", "uts", unix.CLONE_NEWUTS, Missing, "; one node works without them"},
 		{"time namespaces", "time", unix.CLONE_NEWTIME, Warn, "; without them monotonic clocks jump at a restart"},
 	} {
 		cure := unlessAppArmor("root: sysctl user.max_" + ns.key + "_namespaces=65536" + ns.needed)
-		r := result(ns.check, tryNamespace(ns.flag), "made", ns.status, cure).asking(allowNamespaces(ns.key))
-		if ns.check == checkNetns && r.Status != OK {
-			r = withoutNetns(r)
-		}
-		all = append(all, r)
+		all = append(all, result(ns.check, tryNamespace(ns.flag), "made", ns.status, cure).asking(allowNamespaces(ns.key)))
 	}
 	return all
 }
 
-// withoutNetns says whether jobs can use the hosts' own network instead.
-func withoutNetns(r Result) Result {
-	switch {
-	case kernel.CanListen() != nil && !kernel.InterceptsByPtrace():
-		r.Detail += ", and no calls can be intercepted to do without them"
-	default:
-		return Result{
-			Check: r.Check, Status: Warn, Detail: r.Detail + ": jobs on several nodes use the hosts' own network",
-			Cure: "none is needed, except for lam boot --local; " + strings.TrimSuffix(r.Cure, "; one node works without them"),
-		}
-	}
-	return r
-}
-
-// UsesHostNetwork reports whether the checks have found network namespaces forbidden, and a way to do without them.
-func UsesHostNetwork(checks []Result) bool {
+// ForbidsLocalCluster reports whether the checks have found network namespaces forbidden.
+func ForbidsLocalCluster(checks []Result) bool {
 	return slices.ContainsFunc(checks, func(r Result) bool { return r.Check == checkNetns && r.Status == Warn })
 }
 

@@ -35,11 +35,6 @@ const (
 	checkSys    = "own /sys"
 	checkSwitch = "veth and macvlan"
 	checkNested = "nested user namespaces"
-	checkLink   = "macvlan into a pod"
-	checkVxlan  = "VXLAN into a pod"
-	checkTap    = "TAP link of a pod"
-	checkRepair = "TCP_REPAIR without root"
-	checkKill   = "closing sockets (INET_DIAG_DESTROY)"
 	checkUnix   = "what unix sockets are (UNIX_DIAG)"
 	checkPIDs   = "fixed process ids"
 )
@@ -49,14 +44,16 @@ const (
 	cureTrace  = "root: set kernel.yama.ptrace_scope to 2 or less (from 3 that takes a reboot); a container needs a seccomp profile that allows ptrace"
 	curePIDs   = "RHEL 8.10, or Linux 5.9 or later with CONFIG_CHECKPOINT_RESTORE; in a container, one that shows the /proc of the node"
 	cureLink   = "root: modprobe macvlan veth (CONFIG_MACVLAN, CONFIG_VETH)"
-	cureVxlan  = "root: modprobe vxlan veth (CONFIG_VXLAN, CONFIG_VETH)"
-	cureTap    = "root: modprobe tun; chmod 666 /dev/net/tun, which is the default of udev"
 	cureMounts = "a container that covers parts of /proc does not allow a fresh one; run outside of it or with an uncovered /proc (docker: --security-opt systempaths=unconfined)"
 )
 
 // stages runs the chain of stages and returns all their results.
 func (c Config) stages(ctx context.Context) []Result {
-	return c.runStage(ctx, stageCluster, checkNode, unix.CLONE_NEWPID|unix.CLONE_NEWNET|unix.CLONE_NEWNS|unix.CLONE_NEWUTS|unix.CLONE_NEWIPC)
+	flags := uintptr(unix.CLONE_NEWPID | unix.CLONE_NEWNS | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC)
+	if !c.Host {
+		flags |= unix.CLONE_NEWNET
+	}
+	return c.runStage(ctx, stageCluster, checkNode, flags)
 }
 
 // runStage returns the results of a stage; check is what is missing if there are none.
@@ -128,24 +125,22 @@ func (s *stage) cluster(ctx context.Context) {
 		s.say(result(checkNode, err, "", Missing, cureMounts))
 		return
 	}
-	s.say(result(checkSys, filesys.MountSysfs(), "mounted", Warn, "without it MPI sees the host's names of network links; works where the host has an eth0"))
+	if !s.c.Host {
+		s.say(result(checkSys, filesys.MountSysfs(), "mounted", Warn, "without it MPI sees the host's names of network links; works where the host has an eth0"))
+		s.say(result(checkSwitch, tryNodeLink(), "made", Missing, cureLink))
+	}
 	s.startSupervisor(ctx)
 }
 
-// startSupervisor runs the next stage, and gives it its link before it begins.
+// startSupervisor runs the next stage.
 func (s *stage) startSupervisor(ctx context.Context) {
-	cmd := s.c.command(ctx, stageSupervisor, unix.CLONE_NEWUSER|unix.CLONE_NEWNET, 0, 0)
+	cmd := s.c.command(ctx, stageSupervisor, unix.CLONE_NEWUSER, 0, 0)
 	cmd.Stdout, cmd.Stderr = s.out, os.Stderr
-	begin, err := cmd.StdinPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
+	err := cmd.Start()
 	s.say(result(checkNested, err, "made", Missing, cureUserns))
 	if err != nil {
 		return
 	}
-	s.link(ctx, cmd.Process.Pid)
-	_ = begin.Close()
 	if err := cmd.Wait(); err != nil {
 		s.say(result("supervisor of a pod", err, "", Missing, cureUserns))
 	}
@@ -153,34 +148,10 @@ func (s *stage) startSupervisor(ctx context.Context) {
 
 // supervisor tries what a pod's supervisor does.
 func (s *stage) supervisor(ctx context.Context) {
-	_, _ = io.Copy(io.Discard, s.in) // until the link is there, or never will be
-	s.network()
-	sys := kernel.New(nil)
-	s.say(result(checkRepair, repair(sys), "granted in the pod's own network namespace", Missing, "a kernel with CONFIG_CHECKPOINT_RESTORE"))
-	s.say(result(checkKill, destroy(sys), "granted", Missing, "a kernel with CONFIG_INET_DIAG_DESTROY; root: modprobe inet_diag tcp_diag"))
-	s.say(result(checkUnix, describe(sys), "told", Missing, "a kernel with CONFIG_UNIX_DIAG, without which only one rank per node can be checkpointed; root: modprobe unix_diag"))
+	s.say(result(checkUnix, describe(kernel.New(nil)), "told", Missing, "a kernel with CONFIG_UNIX_DIAG, without which only one rank per node can be checkpointed; root: modprobe unix_diag"))
 	if err := s.startPod(ctx); err != nil {
 		s.say(result("namespaces of a pod", err, "", Missing, cureUserns))
 	}
-}
-
-func repair(sys *kernel.Sys) error {
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = unix.Close(fd) }()
-	return sys.TCPRepair(fd)
-}
-
-func destroy(sys *kernel.Sys) error {
-	f, err := os.Open("/proc/self/ns/net")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = f.Close() }()
-	_, err = sys.TCPDestroyAll(int(f.Fd()))
-	return err
 }
 
 // describe queries a unix socket, as a checkpoint does: ranks that share memory on a node use such

@@ -1,26 +1,18 @@
-// Package gate lets a pod reach what its host reaches: licence servers, databases, name
-// servers, the internet.
+// Package gate lets the nodes of a local cluster, which have a network of their own, reach what their machine reaches:
+// licence servers, databases, name servers, the internet. Below, "pod" is the network namespace of such a node.
 //
-//	pod's network                                host's network
+//	node's network                               machine's network
 //	rank == TCP ==> out0 (TUN) -- packets --> lamd gate == TCP ==> 192.0.2.7:27000
 //	                door (port 1) <- packets --'  |
 //	                  `======== TCP ==============' (one copy each way)
 //
-// The pods' own network takes precedence: an outside host with an address in its range
-// cannot be reached.
+// The nodes' own network takes precedence: an outside host with an address in its range cannot be reached.
 //
 // # Who does what
 //
-// A gate is a process in the network of the host, with the rights of the job's owner and no others:
-// it reaches what the owner would reach from there, and firewall rules for that user apply. It is
-// started before its pod, whose supervisor leaves the host's network, and gets two things from the
-// supervisor: the packets of a link that leads nowhere else, and listening sockets. A socket stays
-// in the network in which it was made. So nothing on the host is changed (no routes, no packet
-// filter, no forwarding), and nothing can be left behind.
-//
-// The nodes of a local cluster have a network of their own. They reach the machine's network
-// through one gate that they share, and their pods have gates on the nodes, as on hosts. The pods'
-// gates do not reach the nodes' network, where daemons require no authentication.
+// A cluster has one gate, a process in the network of the machine with the rights of the cluster's owner. It gets two things
+// from each node: the packets of a link that leads nowhere else, and listening sockets. A socket stays in the network in which
+// it was made. So nothing on the machine is changed (no routes, no packet filter, no forwarding), and nothing can be left behind.
 //
 // # TCP
 //

@@ -6,15 +6,11 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/netip"
 	"os"
-	"slices"
 	"sync"
 
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
-
-	"github.com/lampause/lampause/lamd/nodelink"
 )
 
 // Command is the first argument with which a program must call Main.
@@ -28,7 +24,6 @@ type gate struct {
 	link   *os.File
 	log    zerolog.Logger
 	dialer net.Dialer
-	closed []netip.Prefix // networks that are not reached
 	work   sync.WaitGroup
 
 	passages passages
@@ -41,10 +36,6 @@ type gate struct {
 // Expected errors: those of the kernel about what it was given.
 func Main(ctx context.Context, log zerolog.Logger) error {
 	conn, err := net.FileConn(os.NewFile(orderFD, "orders"))
-	if err != nil {
-		return fmt.Errorf("gate: %w", err)
-	}
-	closed, err := daemonsOnly()
 	if err != nil {
 		return fmt.Errorf("gate: %w", err)
 	}
@@ -61,32 +52,17 @@ func Main(ctx context.Context, log zerolog.Logger) error {
 			return fmt.Errorf("gate: %w", err)
 		}
 		pods.Go(func() {
-			if err := serve(ctx, files, closed, log); ctx.Err() == nil {
+			if err := serve(ctx, files, log); ctx.Err() == nil {
 				log.Info().Err(err).Msg("a pod has no way to the outside any more") // usually the pod has ended
 			}
 		})
 	}
 }
 
-// daemonsOnly returns the network of the nodes when this is a node of a local cluster,
-// which has a way out of its own. The daemons trust any peer on that network.
-func daemonsOnly() (networks []netip.Prefix, err error) {
-	if !nodelink.HasWayOut() {
-		return nil, nil
-	}
-	own, err := net.InterfaceAddrs()
-	for _, a := range own {
-		if p, err := netip.ParsePrefix(a.String()); err == nil {
-			networks = append(networks, p.Masked())
-		}
-	}
-	return networks, err
-}
-
 // serve carries a pod's traffic until ctx or the pod's link ends. It closes the files.
-func serve(ctx context.Context, pod []*os.File, closed []netip.Prefix, log zerolog.Logger) error {
+func serve(ctx context.Context, pod []*os.File, log zerolog.Logger) error {
 	g := &gate{
-		link: pod[0], log: log, closed: closed,
+		link: pod[0], log: log,
 		passages: passages{byRank: map[route]*passage{}, byDoor: map[uint16]*passage{}},
 		senders:  senders{byRoute: map[route]net.Conn{}},
 	}
@@ -137,8 +113,6 @@ func (g *gate) fromPod(ctx context.Context) error {
 		}
 		switch p := parse(buf[:n]); {
 		case p == nil, p.to().Addr().IsLoopback(), p.to().Addr().IsUnspecified(): // the host's own
-		case slices.ContainsFunc(g.closed, func(n netip.Prefix) bool { return n.Contains(p.to().Addr()) }):
-			g.toPod(p.unreachable(noHost))
 		case p[protocol] == protoTCP:
 			g.tcp(ctx, p)
 		default:

@@ -18,7 +18,6 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/test/progtest"
 )
 
@@ -93,7 +92,7 @@ func opened(t *testing.T) pod {
 		if err := address("10.130.0.1/16"); err != nil {
 			return err
 		}
-		link, err := nodelink.MakeWayOut(self)
+		link, err := MakeWayOut(self)
 		if err != nil {
 			return err
 		}
@@ -109,7 +108,7 @@ func opened(t *testing.T) pod {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
-	go func() { done <- serve(ctx, files, nil, zerolog.New(zerolog.NewTestWriter(t))) }()
+	go func() { done <- serve(ctx, files, zerolog.New(zerolog.NewTestWriter(t))) }()
 	t.Cleanup(func() {
 		cancel()
 		<-done

@@ -40,7 +40,7 @@ func Start(ctx context.Context, program string, log *os.File) (*os.File, error) 
 }
 
 // Open opens the way out of the pod whose network namespace the caller is in, through the gate at
-// the other end of a socket of Start. link comes from nodelink.MakeWayOut; the gate takes
+// the other end of a socket of Start. link comes from MakeWayOut; the gate takes
 // ownership, and the link disappears when the gate ends. self is the address of the pod.
 //
 // Precondition: the pod's link and loopback are up; the caller is root in the user

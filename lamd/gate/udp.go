@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/lampause/lampause/lamd/nodelink"
 )
 
 const (
@@ -58,8 +56,8 @@ func (t *senders) set(r route, c net.Conn) {
 // udp forwards a datagram, and arranges for the replies to reach the rank. A datagram that
 // cannot be sent is lost, as on any network.
 func (g *gate) udp(ctx context.Context, p packet) {
-	if to := p.to(); to.Addr().IsMulticast() || to.Addr() == netip.AddrFrom4([4]byte{255, 255, 255, 255}) || to.Port() == nodelink.VxlanPort {
-		return // VXLAN datagrams would pass for packets of other pods, which identify a host by its address
+	if to := p.to(); to.Addr().IsMulticast() || to.Addr() == netip.AddrFrom4([4]byte{255, 255, 255, 255}) {
+		return
 	}
 	r := route{from: p.from().Port(), to: p.to()}
 	c, full := g.senders.find(r)

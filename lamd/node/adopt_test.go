@@ -21,7 +21,7 @@ import (
 // restarted returns the manager of the next daemon of a node.
 func restarted(t *testing.T, m *pods) *pods {
 	t.Helper()
-	next := newPods(m.dir, m.starter, m.linker, lamdtest.Log(t))
+	next := newPods(m.dir, m.starter, lamdtest.Log(t))
 	t.Cleanup(func() {
 		for _, p := range next.list() {
 			next.forget(p)

@@ -27,7 +27,7 @@ func TestWhoMayPostABarrier(t *testing.T) {
 		passed++
 		return podapi.BarrierReply{Seq: f.Seq}, nil
 	})
-	m := newPods(t.TempDir(), nil, nil, zerolog.Nop())
+	m := newPods(t.TempDir(), nil, zerolog.Nop())
 	spec := podapi.PodSpec{Header: podapi.Header{Job: 7}, Spec: job.Spec{UID: owner}, Placement: job.PodPlacement{Pod: 2}}
 	if err := writePodDir(m.podDir(job.PodID{Job: 7, Pod: 2}), spec); err != nil {
 		t.Fatal(err)
@@ -83,7 +83,7 @@ func TestBarrierWithDataSentBefore(t *testing.T) {
 	nodeapi.Answer(mux, "POST /v1/fence", func(_ context.Context, f podapi.Barrier) (nodeapi.BarrierAnswer, error) {
 		return nodeapi.BarrierAnswer{BarrierReply: podapi.BarrierReply{Seq: f.Seq}, Sent: "2.1"}, nil
 	})
-	id, m := job.PodID{Job: 7}, newPods(t.TempDir(), nil, nil, zerolog.Nop())
+	id, m := job.PodID{Job: 7}, newPods(t.TempDir(), nil, zerolog.Nop())
 	m.all[id] = &localPod{id: id, spec: podapi.PodSpec{Header: podapi.Header{Job: 7}}}
 	lead := &nodeapi.Leader{Who: lamdtest.Leading("n1").Who, Peers: lamdtest.Peers(t, lamdtest.Nodes{"n1": mux})}
 	n := &Node{cfg: Config{Leader: lead}, pods: m, agent: &agent{node: "n1", pods: m, log: zerolog.Nop()}}

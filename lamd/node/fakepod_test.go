@@ -35,13 +35,14 @@ type fakePod struct {
 	srv     *http.Server
 	output  func(http.ResponseWriter, *http.Request)
 	onLease func(http.ResponseWriter, *http.Request)
+	noLink  error       // the answer to POST /v1/link
 	hangs   atomic.Bool // GET /v1/status is not answered
 
 	unsettled atomic.Int32 // how often POST /v1/settle is still refused
 
 	mu      sync.Mutex
 	deaf    bool // POST /v1/kill is not answered
-	links   []string
+	links   []podapi.Link
 	signals []podapi.Signal
 	leases  []podapi.Lease
 	kills   int
@@ -140,7 +141,11 @@ func (f *fakePod) routes() http.Handler {
 		defer f.mu.Unlock()
 		nodeapi.WriteJSON(w, podapi.Status{Header: f.spec.Header, SupervisorPID: f.proc.Process.Pid})
 	})
-	mux.HandleFunc("POST "+podapi.PathLink, take(f, func(l podapi.Link) { f.links = append(f.links, l.Name) }))
+	if f.noLink == nil {
+		mux.HandleFunc("POST "+podapi.PathLink, take(f, func(l podapi.Link) { f.links = append(f.links, l) }))
+	} else {
+		mux.HandleFunc("POST "+podapi.PathLink, func(w http.ResponseWriter, _ *http.Request) { apierror.Write(w, f.noLink) })
+	}
 	mux.HandleFunc("POST "+podapi.PathSignal, take(f, func(s podapi.Signal) { f.signals = append(f.signals, s) }))
 	mux.HandleFunc("POST "+podapi.PathLease, func(w http.ResponseWriter, r *http.Request) {
 		if f.onLease != nil {
@@ -214,13 +219,6 @@ func take[T any](f *fakePod, keep func(T)) http.HandlerFunc {
 	}
 }
 
-// fakeLinker gives every pod the same name of a link.
-type fakeLinker struct{ err error }
-
-func (l fakeLinker) Attach(context.Context, int, job.ID, job.PodAddress) (string, error) {
-	return "link0", l.err
-}
-
 // podOf names the pod of specOf.
 func podOf(id job.ID) job.PodID { return job.PodID{Job: id} }
 
@@ -238,7 +236,7 @@ func specOf(id job.ID, built job.Incarnation) podapi.PodSpec {
 func testPods(t *testing.T) (*pods, *fakeStarter) {
 	t.Helper()
 	s := &fakeStarter{t: t}
-	m := newPods(lamdtest.Dir(t), s, fakeLinker{}, lamdtest.Log(t))
+	m := newPods(lamdtest.Dir(t), s, lamdtest.Log(t))
 	t.Cleanup(func() {
 		for _, p := range m.list() {
 			m.forget(p)

@@ -42,11 +42,10 @@ type Config struct {
 	Board     *meter.Board // progress of the daemon's own work, for the leader; may be nil
 	Unsettled *Unsettled   // of all lives of the node; nil: nobody asks
 
-	Polled    job.PolledLimit // for all its pods
-	HostLinks []string        // likewise
+	Polled job.PolledLimit // for all its pods
+	Port   uint16          // podapi.PodSpec.DaemonPort
 
 	Starter Starter
-	Linker  Linker
 	Log     zerolog.Logger
 }
 
@@ -71,7 +70,7 @@ func New(cfg Config) *Node {
 	log := func(component string) zerolog.Logger { return cfg.Log.With().Str("component", component).Logger() }
 	n := &Node{cfg: cfg, log: log("node-api"), up: make(chan *localPod), over: make(chan struct{})}
 	n.archive = &archive{dir: filepath.Join(cfg.Dir, "ended")}
-	n.pods = newPods(filepath.Join(cfg.Dir, "pods"), cfg.Starter, cfg.Linker, log("pods"))
+	n.pods = newPods(filepath.Join(cfg.Dir, "pods"), cfg.Starter, log("pods"))
 	n.pods.board = cfg.Board
 	n.pods.unsettled, n.pods.boot = cmp.Or(cfg.Unsettled, n.pods.unsettled), cfg.Boot
 	n.pods.onUp = func(p *localPod) {

@@ -99,7 +99,7 @@ func TestRun(t *testing.T) {
 	dir := lamdtest.Dir(t)
 	n := New(Config{
 		Node: "n1", Boot: 2, Dir: dir, Images: func(job.ID) string { return filepath.Join(dir, "images") },
-		Leader: leader, Starter: s, Linker: fakeLinker{}, Log: lamdtest.Log(t),
+		Leader: leader, Starter: s, Log: lamdtest.Log(t),
 	})
 	if err := n.Claim(lamdtest.Context(t)); err != nil {
 		t.Fatal(err)

@@ -28,7 +28,7 @@ func TestRelayPairing(t *testing.T) {
 	peers := nodeapi.NewPeers(map[job.NodeID]netip.Addr{}, nil)
 	peers.Port = int(at.Port())
 	defer peers.Close()
-	owner, m := uint32(os.Getuid())+1, newPods(t.TempDir(), nil, nil, zerolog.Nop())
+	owner, m := uint32(os.Getuid())+1, newPods(t.TempDir(), nil, zerolog.Nop())
 	if err := writePodDir(m.podDir(job.PodID{Job: 7}), podapi.PodSpec{Header: podapi.Header{Job: 7}, Spec: job.Spec{UID: owner}}); err != nil {
 		t.Fatal(err)
 	}

@@ -45,18 +45,10 @@ type Starter interface {
 	Start(ctx context.Context, dir string) error
 }
 
-// Linker gives a pod its network link.
-type Linker interface {
-	// Attach makes the link of pod self and moves it into the network
-	// namespace of process pid; name is what it is called in there.
-	Attach(ctx context.Context, pid int, id job.ID, self job.PodAddress) (name string, err error)
-}
-
 // pods manages the supervisors of this node. Safe for concurrent use.
 type pods struct {
 	dir     string
 	starter Starter
-	linker  Linker
 	log     zerolog.Logger
 	onUp    func(*localPod) // called once per pod that is up, also when adopted
 
@@ -87,14 +79,13 @@ type failedStart struct {
 	err error
 }
 
-// localPod is a supervisor of this node. Once it is in the manager, only procs, net and the
+// localPod is a supervisor of this node. Once it is in the manager, only procs and the
 // fields from ending on change.
 type localPod struct {
 	id       job.PodID
 	dir      string
 	spec     podapi.PodSpec
 	procs    []process // supervisor, pod-init; empty when not known. Guarded by pods.busy
-	net      *os.File  // network namespace of the pod, nil when not known. Guarded by pods.busy
 	client   *http.Client
 	done     context.Context //nolint:containedctx // ends when the pod was taken out of the manager
 	cancel   context.CancelFunc
@@ -108,8 +99,8 @@ type localPod struct {
 	readings   atomic.Pointer[[]meter.Reading] // from the answer to the last renewal
 }
 
-func newPods(dir string, s Starter, l Linker, log zerolog.Logger) *pods {
-	return &pods{dir: dir, starter: s, linker: l, log: log, unsettled: &Unsettled{}, all: map[job.PodID]*localPod{}, standbys: map[job.PodID]*localPod{}}
+func newPods(dir string, s Starter, log zerolog.Logger) *pods {
+	return &pods{dir: dir, starter: s, log: log, unsettled: &Unsettled{}, all: map[job.PodID]*localPod{}, standbys: map[job.PodID]*localPod{}}
 }
 
 // podClient returns a client of the supervisor of the pod directory dir.
@@ -184,7 +175,7 @@ func (m *pods) list() []*localPod {
 // podDir is the runtime directory of a pod on this node.
 func (m *pods) podDir(id job.PodID) string { return filepath.Join(m.dir, id.String()) }
 
-// start builds the pod of spec and returns when its supervisor has its link.
+// start builds the pod of spec and returns when its supervisor is connected.
 // An older build of the same pod on this node is ended first; the same one
 // (same incarnation) is left as it is: starting is idempotent. The work outlasts the request.
 func (m *pods) start(request context.Context, spec podapi.PodSpec) error {
@@ -300,7 +291,7 @@ func (m *pods) open(id job.PodID, dir string, spec podapi.PodSpec) *localPod {
 	return &localPod{id: id, dir: dir, spec: spec, client: podClient(dir), done: ctx, cancel: cancel, judged: spec.Standby}
 }
 
-// bringUp forks the supervisor, waits for its answer, and gives it its link.
+// bringUp forks the supervisor, waits for its answer, and has it start.
 func (m *pods) bringUp(ctx context.Context, p *localPod) error {
 	ctx, cancel := progress.Following(ctx, nodeapi.PodUpMax, m.starting.Load)
 	defer cancel()
@@ -310,7 +301,7 @@ func (m *pods) bringUp(ctx context.Context, p *localPod) error {
 	return m.connect(ctx, p, podapi.Link{})
 }
 
-// connect gives a supervisor its link, unless it is on standby, and has it start pod-init.
+// connect has a supervisor connect its pod, unless it is on standby, and start pod-init.
 func (m *pods) connect(ctx context.Context, p *localPod, link podapi.Link) error {
 	if link.Book != nil { // it has answered before, so it is not waited for
 		if err := p.greet(ctx); err != nil {
@@ -322,17 +313,8 @@ func (m *pods) connect(ctx context.Context, p *localPod, link podapi.Link) error
 	if err != nil {
 		return err
 	}
-	self, err := ownAddress(p.spec)
-	if err != nil {
-		return err
-	}
 	if len(p.procs) == 0 || p.procs[0].pid != st.SupervisorPID {
 		return fmt.Errorf("its supervisor is no process of the job's owner: %d", st.SupervisorPID)
-	}
-	if !p.spec.Standby {
-		if link.Name, err = m.linker.Attach(ctx, st.SupervisorPID, p.id.Job, self); err != nil {
-			return fmt.Errorf("attach link: %w", err)
-		}
 	}
 	defer m.followStart(ctx, p, st.Progress)()
 	if err := p.call(ctx, http.MethodPost, podapi.PathLink, link, nil); err != nil {
@@ -343,16 +325,6 @@ func (m *pods) connect(ctx context.Context, p *localPod, link podapi.Link) error
 	}
 	p.met(st)
 	return nil
-}
-
-// ownAddress finds the pod's own line in its address book.
-func ownAddress(spec podapi.PodSpec) (job.PodAddress, error) {
-	for _, a := range spec.Book {
-		if a.Pod == spec.Placement.Pod {
-			return a, nil
-		}
-	}
-	return job.PodAddress{}, fmt.Errorf("pod %d: not in its own address book", spec.Placement.Pod)
 }
 
 // awaitStatus polls the supervisor until it answers.
@@ -493,7 +465,6 @@ func (m *pods) awaitEnd(ctx context.Context, p *localPod, procs []process, vanis
 	if err != nil {
 		return err
 	}
-	p.disconnect(m.log)
 	return nil
 }
 
@@ -516,4 +487,18 @@ func (m *pods) shoot(ctx context.Context, p *localPod) error {
 // supervisorGone reports whether err means that no process serves the socket.
 func supervisorGone(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)
+}
+
+// met records what a supervisor reports of its pod, limited to processes of the job's
+// owner, because they are killed if the pod does not end. Precondition: the pod is busy.
+func (p *localPod) met(st podapi.Status) {
+	owner, err := ownerOf(p.dir)
+	if err != nil {
+		return // it is being removed
+	}
+	p.procs = processesOf(owner, st.SupervisorPID, st.InitPID)
+	if len(p.procs) == 0 || p.procs[0].pid != st.SupervisorPID {
+		return
+	}
+	p.supervisor.Store(&p.procs[0])
 }

@@ -47,7 +47,7 @@ func (n *Node) complete(spec podapi.PodSpec) podapi.PodSpec {
 	spec.Node = n.cfg.Node
 	spec.ImageDir = n.cfg.Images(spec.Job)
 	spec.TmpDir = filepath.Join(n.cfg.Tmp, idOf(spec).String())
-	spec.LinkReady, spec.Polled, spec.HostLinks = false, n.cfg.Polled, n.cfg.HostLinks
+	spec.Polled, spec.DaemonPort = n.cfg.Polled, n.cfg.Port
 	spec.LeaseMS, spec.OrphanMS = nodeapi.LeaseTTL.Milliseconds(), n.cfg.Orphan.Milliseconds()
 	return spec
 }

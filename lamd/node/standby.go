@@ -126,11 +126,7 @@ func (m *pods) call(ctx context.Context, spec podapi.PodSpec) (bool, error) {
 	if err != nil {
 		m.log.Warn().Err(err).Uint64("job", uint64(spec.Job)).Msg("standby not taken over")
 		p.cancel()
-		p.disconnect(m.log)
 		return false, m.end(ctx, s)
-	}
-	if s.net != nil {
-		_ = s.net.Close() // p has opened it again
 	}
 	m.unsettled.set(p.id, m.boot, false) // as in start
 	m.add(p)

@@ -17,31 +17,25 @@ import (
 	"github.com/lampause/lampause/lamd/pod/hostnet"
 	"github.com/lampause/lampause/lamd/pod/internal/directory"
 	"github.com/lampause/lampause/mpi/fabriccheck"
-	"github.com/lampause/lampause/mpi/rankenv"
 )
 
 // directoryPod is what the directory for --fabric ofi knows of its pod.
 type directoryPod struct {
-	spec   *podapi.PodSpec
-	uid    int
-	link   podLink
-	onHost *hostnet.Network // may be nil
-	lamd   *http.Client     // by which it reaches the directories of other pods
+	spec *podapi.PodSpec
+	uid  int
+	net  *hostnet.Network
+	lamd *http.Client // by which it reaches the directories of other pods
 }
 
 func (p directoryPod) newDirectory(cfg fabric.Config, log zerolog.Logger) *directory.Directory {
 	return directory.New(directory.Config{
-		Self: p.spec.Placement.Pod, Node: p.spec.Node, Book: p.link.Book, Site: p.describeSite, Ask: p.askPod,
+		Self: p.spec.Placement.Pod, Node: p.spec.Node, Book: p.net.Book, Site: p.describeSite, Ask: p.askPod,
 		Incarnation: cfg.Incarnation, Warn: cfg.Warn, Log: log,
 	})
 }
 
 func (p directoryPod) describeSite() fabriccheck.Site {
-	site := fabriccheck.Site{Link: rankenv.PodLink, Job: fmt.Sprint(p.uid, p.spec.Job, p.spec.Spec.Dir), OneNode: len(p.spec.Layout) == 1}
-	if p.onHost != nil {
-		site.Link = p.onHost.Interface()
-	}
-	return site
+	return fabriccheck.Site{Link: p.net.Interface(), Job: fmt.Sprint(p.uid, p.spec.Job, p.spec.Spec.Dir), OneNode: len(p.spec.Layout) == 1}
 }
 
 func (p directoryPod) askPod(ctx context.Context, pod job.PodAddress, question json.RawMessage) (json.RawMessage, error) {

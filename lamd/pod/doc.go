@@ -3,8 +3,7 @@
 // pod.
 //
 //	lamd --Starter--> lamd pod DIR        launcher: maps the owner, ends at once
-//	                     `-> supervisor   uid 0 of user namespace S, which owns
-//	                          |           the pod's network namespace
+//	                     `-> supervisor   uid 0 of user namespace S
 //	                          `-> pod-init    pid 1; user namespace R inside S
 //	                               `-> ranks  the owner's uid, one capability
 //
@@ -18,11 +17,9 @@
 // # Namespaces
 //
 // S is made by the launcher with the owner as uid 0; the supervisor stays in
-// the pid namespace of the node. Its mounts follow the node's, but /sys shows the
-// pod's network. R is made by the supervisor with
+// the pid namespace of the node, and its mounts follow the node's. R is made by the supervisor with
 // the owner's own number, and owns the pod's pid, mount, ipc and uts
-// namespaces. Nothing here needs root: root, or the local cluster's user
-// namespace, only adds the link (lamd/nodelink).
+// namespaces. Nothing here needs root.
 //
 // # Parts
 //
@@ -34,8 +31,8 @@
 //	engine    checkpoint, rollback and rebuilding of the ranks
 //	launch    pod-init and the ranks: start, signals, how they ended
 //	stdio     what the ranks write and read
-//	network   the pod's link; what it keeps from leaving the pod
-//	hostnet   in its place, where the pod has no network namespace; accept(2) in any network
+//	hostnet   the pod's addresses, in the network of its host
+//	network   the shield over its connections; the watch over the paths to other pods
 //	mpi       what is known of the ranks' MPI library
 //	lease     whether the ranks may compute
 //	record    what is reported of the ranks: events, exits

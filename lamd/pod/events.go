@@ -12,7 +12,6 @@ import (
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/kernel/devices"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/lamd/pod/files"
 	"github.com/lampause/lampause/lamd/pod/launch"
 	"github.com/lampause/lampause/lamd/pod/lease"
@@ -78,20 +77,6 @@ func (e mpiEvents) Unserved(r job.Rank, text string) {
 	e.s.events.Add(podapi.Event{Kind: record.Unserved, Rank: r, Text: text})
 }
 
-// tellNoWayOut warns the user once that ranks cannot reach anything outside their job, if a rank
-// tries to.
-func (s *supervisor) tellNoWayOut(ctx context.Context) {
-	why := s.link.Missed(ctx)
-	if why == "" {
-		return
-	}
-	ranks := s.spec.Placement.Ranks
-	text := fmt.Sprintf("[%s] ranks %v reach nothing outside of their job: %s\n", s.spec.Node, ranks, why)
-	if _, err := s.stdio.RankEnds(ranks[0])["stderr"].WriteString(text); err != nil {
-		s.log.Warn().Err(err).Msg(text)
-	}
-}
-
 // keepLease carries out what the lease demands until ctx ends.
 func (s *supervisor) keepLease(ctx context.Context) error {
 	err := s.lease.Run(ctx, s.applyLease)
@@ -118,14 +103,11 @@ func (s *supervisor) applyLease(ctx context.Context, a lease.Action) error {
 			return errors.Join(errLeaseLost, s.endPod())
 		}
 		s.log.Warn().Msg("lease ran out; ranks are stopped")
-		err := errors.Join(s.procs.Holds.Take(ctx, launch.ByLease), s.link.Cut())
+		err := s.procs.Holds.Take(ctx, launch.ByLease)
 		s.events.Add(podapi.Event{Kind: record.LeaseFrozen})
 		s.files.Stopped(ctx, files.ByLease)
 		return err
 	case lease.Thaw:
-		if err := s.link.Connect(nodelink.Name); err != nil {
-			return err
-		}
 		s.log.Info().Msg("lease renewed; ranks go on")
 		s.events.Add(podapi.Event{Kind: record.LeaseThawed})
 		if err := s.files.GoOn(files.ByLease); err != nil {

@@ -65,9 +65,7 @@ func decodeExtra(b []byte) (*extra, error) {
 // and stdin are paused.
 func (s *supervisor) capture(e job.Epoch) (*extra, error) {
 	x := &extra{Version: extraVersion, Epoch: e, PIDs: map[job.Rank]int{}, CPUs: s.procs.Homes(), TakesPart: s.consent.Known()}
-	if s.onHost != nil {
-		x.Services = s.onHost.Services()
-	}
+	x.Services = s.net.Services()
 	var err error
 	if x.State, err = s.stdio.State(); err != nil {
 		return nil, err
@@ -106,9 +104,7 @@ func (s *supervisor) putBack(x *extra, q podapi.PhaseRequest, rebuilt bool) erro
 		return err
 	}
 	s.shield.Again()
-	if s.onHost != nil {
-		s.onHost.AddServices(x.Services)
-	}
+	s.net.AddServices(x.Services)
 	for r := range exits {
 		s.mpi.Gone(r) // it may not have used PMI before the epoch
 	}

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lampause/lampause/intercept/netcall"
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/fabric"
-	"github.com/lampause/lampause/lamd/pod/mpi"
 	"github.com/lampause/lampause/mpi/rankenv"
 )
 
@@ -21,7 +21,7 @@ func (s *supervisor) listenFabric() (err error) {
 		Name: rankenv.FabricSocket + s.suffix, Warn: s.events.Warn, Incarnation: func() job.Incarnation { return s.currentHeader().Incarnation },
 	}
 	if s.spec.Spec.Fabric == job.FabricOFI {
-		s.directory = directoryPod{&s.spec, s.owner.UID, s.link, s.onHost, podapi.Client(s.lamdSocket())}.newDirectory(cfg, s.log)
+		s.directory = directoryPod{&s.spec, s.owner.UID, s.net, podapi.Client(s.lamdSocket())}.newDirectory(cfg, s.log)
 		cfg.Directory = s.directory.Serve
 	}
 	if s.spec.Spec.Fabric != "" {
@@ -55,7 +55,7 @@ func (s *supervisor) watchFabric(ctx context.Context) error {
 			s.warnUnusedFabric()
 			break
 		}
-		loaded = slices.ContainsFunc(slices.Collect(maps.Keys(s.procs.Everybody())), mpi.LoadedBy)
+		loaded = slices.ContainsFunc(slices.Collect(maps.Keys(s.procs.Everybody())), netcall.LoadsMPI)
 	}
 	return nil
 }

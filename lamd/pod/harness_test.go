@@ -6,10 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"io"
 	"maps"
-	"net"
 	"net/http"
 	"net/netip"
 	"os"
@@ -17,18 +15,22 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/api/trust"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodelink"
+	"github.com/lampause/lampause/lamd/peer/podconn"
 	"github.com/lampause/lampause/lamd/pod/record"
+	"github.com/lampause/lampause/test/formattest"
 	"github.com/lampause/lampause/test/progtest"
 )
 
-// harness is the least that pods need of lamd: links, and a broker of barriers.
+// harness is the least that pods need of lamd: connections between them, and a broker of barriers.
 type harness struct {
 	t         *testing.T
 	dir       string
@@ -38,6 +40,7 @@ type harness struct {
 	book      []job.PodAddress
 	layout    []job.PodPlacement
 	lease     int64
+	port      uint16 // of the daemons
 	pods      map[job.PodIndex]*testPod
 	broker    *broker
 	starter   Starter
@@ -125,23 +128,40 @@ func newHarness(t *testing.T, pods, each int, argv ...string) *harness {
 		h.layout = append(h.layout, pl)
 		h.book = append(h.book, job.PodAddress{
 			Pod: pl.Pod, IP: netip.AddrFrom4([4]byte{10, 9, 8, byte(10 + p)}),
-			MAC: testMAC(dir, 1, p), Hostname: "pod" + strconv.Itoa(p),
+			MAC: testMAC(1, p), Host: nodeAddr(p % 2), Hostname: "pod" + strconv.Itoa(p),
 		})
 	}
 	h.broker = newBroker(t, h, filepath.Join(dir, "lamd.sock"))
+	h.startExchanges()
 	return h
 }
 
-// testMAC is the hardware address of a pod, another one for every harness and
-// incarnation: the link of a killed pod may live a moment longer.
-func testMAC(dir string, inc job.Incarnation, pod int) string {
-	h := fnv.New32a()
-	_, _ = h.Write([]byte(dir)) // never fails
-	s := h.Sum32()
-	return fmt.Sprintf("02:%02x:%02x:%02x:%02x:%02x", byte(s>>16), byte(s>>8), byte(s), byte(inc), 10+pod)
+var harnesses atomic.Int32
+
+func (h *harness) nodeDir(node int) string { return filepath.Join(h.dir, "node"+strconv.Itoa(node)) }
+
+// startExchanges gives both nodes what makes the connections of their pods.
+func (h *harness) startExchanges() {
+	authority, err := trust.Found()
+	formattest.Must(h.t, err)
+	h.port = uint16(podconn.Port + harnesses.Add(1))
+	var running sync.WaitGroup
+	h.t.Cleanup(running.Wait)
+	for node := range 2 {
+		dir := h.nodeDir(node)
+		identity, err := authority.Admit(job.NodeID("n"+strconv.Itoa(node+1)), nodeAddr(node))
+		formattest.Must(h.t, err, os.Mkdir(dir, 0o755), os.Symlink(h.broker.path, filepath.Join(dir, "lamd.sock")))
+		x := &podconn.Exchange{Addr: nodeAddr(node), Port: int(h.port), Identity: identity, Dir: dir, Pods: dir}
+		running.Go(func() { _ = x.Run(h.t.Context()) })
+	}
 }
 
-// start builds one pod on the link of a node (0 or 1).
+// testMAC names a build of a pod.
+func testMAC(inc job.Incarnation, pod int) string {
+	return fmt.Sprintf("02:00:00:00:%02x:%02x", inc, pod)
+}
+
+// start builds one pod on a node (0 or 1).
 func (h *harness) start(p job.PodIndex, node int, restore bool) *testPod {
 	h.t.Helper()
 	tp, err := h.tryStart(p, node, restore)
@@ -172,9 +192,15 @@ func (h *harness) tryStart(p job.PodIndex, node int, restore bool) (*testPod, er
 			return nil, err
 		}
 	}
+	h.book[p].Host = nodeAddr(node)
+	known := filepath.Join(h.nodeDir(node), job.PodID{Job: h.jobID, Pod: p}.String())
+	if err := errors.Join(os.RemoveAll(known), os.Symlink(dir, known)); err != nil {
+		return nil, err
+	}
 	spec := podapi.PodSpec{
 		Header: h.header, Spec: h.spec, Node: "n" + job.NodeID(strconv.Itoa(node+1)), Placement: h.layout[p], Book: h.book, Layout: h.layout,
-		ImageDir: images, TmpDir: tmp, Restore: restore, LeaseMS: h.lease, OrphanMS: 5 * h.lease, LamdSocket: h.broker.path,
+		ImageDir: images, TmpDir: tmp, Restore: restore, LeaseMS: h.lease, OrphanMS: 5 * h.lease,
+		LamdSocket: filepath.Join(h.nodeDir(node), "lamd.sock"), DaemonPort: h.port,
 	}
 	b, err := json.Marshal(spec)
 	if err != nil {
@@ -189,18 +215,7 @@ func (h *harness) tryStart(p job.PodIndex, node int, restore bool) (*testPod, er
 	tp := &testPod{h: h, index: p, dir: dir, client: podapi.Client(filepath.Join(dir, podapi.Socket))}
 	h.pods[p] = tp
 	h.t.Cleanup(func() { tp.kill() })
-	if err := tp.call(ctx, http.MethodGet, podapi.PathStatus, nil, &tp.status); err != nil {
-		return nil, err
-	}
-	mac, err := net.ParseMAC(h.book[p].MAC)
-	if err != nil {
-		return nil, err
-	}
-	link := nodelink.Link{NetnsPID: tp.status.SupervisorPID, MAC: mac}
-	if err := nodelink.NewMacvlan("node"+strconv.Itoa(node)).Attach(ctx, link); err != nil {
-		return nil, err
-	}
-	if err := tp.call(ctx, http.MethodPost, podapi.PathLink, podapi.Link{Name: nodelink.Name}, nil); err != nil {
+	if err := tp.call(ctx, http.MethodPost, podapi.PathLink, podapi.Link{}, nil); err != nil {
 		return nil, err
 	}
 	return tp, tp.call(ctx, http.MethodGet, podapi.PathStatus, nil, &tp.status)

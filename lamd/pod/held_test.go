@@ -96,7 +96,7 @@ func TestLeaseOutlastsAStop(t *testing.T) {
 			p.renew(4 * time.Second)
 			send(t, stopped, unix.SIGSTOP)
 			t.Cleanup(func() { _ = unix.Kill(stopped, unix.SIGCONT) }) // it may have ended
-			waitState(t, rank, "T")
+			waitState(t, rank, "Tt")
 			send(t, stopped, unix.SIGCONT)
 			p.renew(time.Hour)
 			p.wantRunning(rank)

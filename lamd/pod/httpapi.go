@@ -181,7 +181,7 @@ func (s *supervisor) postLink(w http.ResponseWriter, r *http.Request) {
 	if ctx := context.WithoutCancel(r.Context()); s.spec.Standby && l.Book != nil {
 		err = s.call(ctx, l)
 	} else {
-		err = s.build(ctx, l.Name)
+		err = s.build(ctx)
 	}
 	var no *launch.StartError
 	switch {
@@ -206,7 +206,7 @@ func (s *supervisor) postSignal(w http.ResponseWriter, r *http.Request) {
 	var err error
 	if sig := unix.Signal(x.Signal); sig == unix.SIGKILL { // as in endPod: other pods must not notice
 		s.lifelines.Announce(r.Context())
-		err = errors.Join(s.link.Cut(), s.procs.KillAll(r.Context()))
+		err = s.procs.KillAll(r.Context())
 		s.procs.Holds.Drop(launch.ByPeer) // a hold would delay the end of the output
 	} else {
 		err = s.procs.Signal(sig)

@@ -51,7 +51,7 @@ func waitHandler(t *testing.T, pid int, sig unix.Signal) {
 	}
 }
 
-// A pod whose lease runs out stands still with its link down, goes on with a
+// A pod whose lease runs out stands still, goes on with a
 // renewal, and is killed when none comes. One whose ranks have ended stays, with
 // what they wrote.
 func TestLeaseOfPod(t *testing.T) {
@@ -68,10 +68,10 @@ func TestLeaseOfPod(t *testing.T) {
 			over.renew(time.Second)
 		}
 		wantOK(t, over.wait(runLimit), 1)
-		if s := procState(pid); s == 'T' {
+		if s := procState(pid); s == 'T' || s == 't' {
 			t.Errorf("with a lease the rank is %c", s)
 		}
-		waitState(t, pid, "T") // the lease runs out
+		waitState(t, pid, "Tt") // the lease runs out
 		stale := podapi.Lease{Header: h.header, TTLMS: 1000, SentNS: int64(lease.Now()) - 1e10}
 		if err := p.call(t.Context(), http.MethodPost, podapi.PathLease, stale, nil); err != nil {
 			t.Fatal(err)
@@ -83,7 +83,7 @@ func TestLeaseOfPod(t *testing.T) {
 		}
 		p.renew(time.Second)
 		waitState(t, pid, "R")
-		waitState(t, pid, "T")
+		waitState(t, pid, "Tt")
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
 		var kinds []string
@@ -117,7 +117,7 @@ func TestSuspendAndSignal(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, pid := range pids {
-			waitState(t, pid, "T")
+			waitState(t, pid, "Tt")
 		}
 		h.header.Attempt++
 		if _, err := p.phase(podapi.PhaseRequest{Op: podapi.OpFreeze, Epoch: 1}); err == nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/lampause/lampause/lamd/pod/mpi"
 	"github.com/lampause/lampause/lamd/pod/network"
 	"github.com/lampause/lampause/lamd/pod/record"
+	"github.com/lampause/lampause/test/formattest"
 	"github.com/lampause/lampause/test/tier"
 )
 
@@ -106,13 +107,20 @@ func TestRankKilledOthersWait(t *testing.T) {
 }
 
 // established counts the connections in the network of a process.
-func established(t *testing.T, pid int) int {
+func established(t *testing.T, pid int) (n int) {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/tcp", pid))
-	if err != nil {
-		t.Fatal(err)
+	fds, fdsErr := procfs.FDs(pid)
+	formattest.Must(t, err, fdsErr)
+	for _, fd := range fds {
+		link, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", pid, fd))
+		for line := range strings.Lines(string(b)) {
+			if f := strings.Fields(line); f[3] == "01" && link == "socket:["+f[9]+"]" {
+				n++
+			}
+		}
 	}
-	return strings.Count(string(b), " 01 ")
+	return n
 }
 
 // Input that a rank read after the epoch is read again, here and in a rebuilt
@@ -207,7 +215,7 @@ func TestLossWhileSuspended(t *testing.T) {
 		}
 		h.lose(1)
 		h.recover(0, 1)
-		waitState(t, h.pods[0].status.Ranks[0].PID, "T")
+		waitState(t, h.pods[0].status.Ranks[0].PID, "Tt")
 		if _, err := h.each(h.all(), func(*testPod) podapi.PhaseRequest { return podapi.PhaseRequest{Op: podapi.OpContinue} }); err != nil {
 			t.Fatal(err)
 		}

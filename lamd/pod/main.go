@@ -13,14 +13,12 @@ import (
 	"github.com/lampause/lampause/engine/trial"
 	"github.com/lampause/lampause/internal/files/unmapped"
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/gate"
-	"github.com/lampause/lampause/lamd/peer/frames"
 	"github.com/lampause/lampause/lamd/pod/launch"
 )
 
-// Main runs one of the internal commands `pod DIR`, `podinit`, `switch`, `gate`, `unmapped` and `trial` with
+// Main runs one of the internal commands `pod DIR`, `podinit`, `gate`, `unmapped` and `trial` with
 // the program's arguments (without its name) and returns the exit code. A program
 // that uses a Starter dispatches to it before it does anything else: `podinit`
 // is pid 1 of a pod.
@@ -43,8 +41,6 @@ func dispatch(ctx context.Context, args []string, log zerolog.Logger) error {
 	switch {
 	case len(args) == 1 && args[0] == "podinit":
 		return launch.RunInit(ctx, log)
-	case len(args) == 1 && args[0] == frames.Command:
-		return frames.Main(ctx, log)
 	case len(args) == 1 && args[0] == gate.Command:
 		return gate.Main(ctx, log)
 	case len(args) == 1 && args[0] == unmapped.Command:
@@ -71,13 +67,7 @@ func inside(ctx context.Context, args []string, log zerolog.Logger) error {
 	if err != nil {
 		return fmt.Errorf("gid: %w", err)
 	}
-	// pod-init inherits this mount: it has no rights over the network namespace to make it itself.
-	if !inHostNetwork(args[2]) {
-		if err := filesys.MountSysfs(); err != nil {
-			log.Warn().Err(err).Msg("MPI may not find the pod's link in /sys; see lam doctor")
-		}
-	}
-	err = runSupervisor(ctx, args[2], launch.Owner{UID: uid, GID: gid}, ready, os.NewFile(gateFD, "gate"), log)
+	err = runSupervisor(ctx, args[2], launch.Owner{UID: uid, GID: gid}, ready, log)
 	if err != nil && !errors.Is(err, os.ErrClosed) {
 		// If the launcher still waits, it passes the error on to lamd.
 		_, _ = fmt.Fprintln(ready, err)

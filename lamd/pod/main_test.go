@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,8 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/engine/trial"
-	"github.com/lampause/lampause/lamd/gate"
-	"github.com/lampause/lampause/lamd/peer/frames"
+	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/test/progtest"
 	"github.com/lampause/lampause/test/tier"
 )
@@ -29,7 +30,7 @@ const insideEnv = "LAM_POD_TEST_INSIDE"
 // The test binary plays lamd's part, too: supervisors and pod-inits are it. It
 // runs cluster tests again inside namespaces of their own, see inCluster.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && slices.Contains([]string{"pod", "podinit", frames.Command, gate.Command, trial.Command}, os.Args[1]) {
+	if len(os.Args) > 1 && slices.Contains([]string{"pod", "podinit", trial.Command}, os.Args[1]) {
 		os.Exit(Main(context.Background(), os.Args[1:], os.Stderr))
 	}
 	if os.Getenv(insideEnv) != "" {
@@ -50,12 +51,15 @@ func buildCluster() error {
 	if err := unix.Mount("proc", "/proc", "proc", 0, ""); err != nil {
 		return fmt.Errorf("mount /proc: %w", err)
 	}
+	if err := filesys.MountSysfs(); err != nil { // where MPI looks for the links
+		return err
+	}
 	cable := netlink.NewVeth(netlink.LinkAttrs{Name: "node0", MTU: 9000})
 	cable.PeerName, cable.PeerMTU = "node1", 9000
 	if err := netlink.LinkAdd(cable); err != nil {
 		return err
 	}
-	for _, n := range []string{"node0", "node1"} {
+	for i, n := range []string{"node0", "node1", "lo"} {
 		l, err := netlink.LinkByName(n)
 		if err != nil {
 			return err
@@ -63,9 +67,17 @@ func buildCluster() error {
 		if err := netlink.LinkSetUp(l); err != nil {
 			return err
 		}
+		if n == "lo" {
+			break
+		}
+		if err := netlink.AddrAdd(l, &netlink.Addr{IPNet: &net.IPNet{IP: nodeAddr(i).AsSlice(), Mask: net.CIDRMask(24, 32)}}); err != nil {
+			return err
+		}
 	}
 	return nil
 }
+
+func nodeAddr(node int) netip.Addr { return netip.AddrFrom4([4]byte{10, 9, 8, byte(1 + node)}) }
 
 // inCluster runs f inside a test cluster: user, pid, mount and network
 // namespaces that end with the test. It does so once per kind of user: the

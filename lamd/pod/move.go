@@ -129,7 +129,7 @@ func (s *supervisor) stopStill(ctx context.Context, q podapi.PhaseRequest) (poda
 	} else {
 		s.lifelines.Dismiss(q.Lost)
 	}
-	r.BookSum = podapi.BookSum(s.link.Book(), q.Lost)
+	r.BookSum = podapi.BookSum(s.net.Book(), q.Lost)
 	return r, s.stopWrites(ctx)
 }
 
@@ -139,9 +139,7 @@ func (s *supervisor) rejoin(ctx context.Context, q podapi.PhaseRequest) (podapi.
 	if x == nil || x.Epoch != q.Epoch {
 		return podapi.PhaseReply{}, fmt.Errorf("nothing is captured of epoch %d", q.Epoch)
 	}
-	if err := s.link.Move(q.NewBook(s.link.Book())); err != nil {
-		return podapi.PhaseReply{}, err
-	}
+	followMoves(s, q.NewBook(s.net.Book()))
 	if err := s.files.Refresh(ctx); err != nil {
 		return podapi.PhaseReply{}, err
 	}
@@ -264,11 +262,11 @@ func (s *supervisor) call(ctx context.Context, l podapi.Link) error {
 	if h := s.currentHeader(); i < 0 || l.Header == nil || l.Header.Job != h.Job || l.Header.Incarnation != h.Incarnation {
 		return apierror.New(apierror.Refused, "this pod stands by for incarnation %d of job %d", h.Incarnation, h.Job)
 	}
-	if err := s.build(ctx, ""); err != nil || !s.standing.CompareAndSwap(true, false) {
+	if err := s.build(ctx); err != nil || !s.standing.CompareAndSwap(true, false) {
 		return err
 	}
 	s.engine.Standby().Call()
 	s.header.Store(l.Header)
-	s.link.Assume(l.Book[i], l.Book)
-	return errors.Join(s.lease.Begin(time.Duration(s.spec.LeaseMS)*time.Millisecond), s.link.Connect(l.Name))
+	s.net.Assume(l.Book[i], l.Book)
+	return errors.Join(s.lease.Begin(time.Duration(s.spec.LeaseMS)*time.Millisecond), connectPod(s))
 }

@@ -53,7 +53,7 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	case podapi.OpCaptureRecv:
 		r, err = s.pairer.captureRecv(ctx, s.engine, q)
 	case podapi.OpPair:
-		err = s.pairer.pairAll(ctx, q.Header, s.link.Book())
+		err = s.pairer.pairAll(ctx, q.Header, s.net.Book())
 	case podapi.OpResume:
 		r, err = s.resume(ctx, q)
 	case podapi.OpWrite:
@@ -159,8 +159,8 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch, live bool) (podapi
 		return podapi.PhaseReply{}, fmt.Errorf("%w: %w", restless, podapi.ErrRetry)
 	}
 	s.frozen.Store(true)
-	if s.spec.Spec.HasHostConnections() && s.onHost == nil {
-		s.shield.Update() // lets go of connections that ranks have closed
+	if err := s.shield.Raise(); err != nil {
+		return podapi.PhaseReply{}, err
 	}
 	freeze := s.engine.Freeze
 	if live {
@@ -179,8 +179,8 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch, live bool) (podapi
 	if err == nil && restless == nil {
 		err = s.procs.Calm() // a process may have ended before it was frozen
 	}
-	if err == nil && s.onHost != nil { // no process has died, so the peers may see these connections end
-		err = errors.Join(s.engine.Streams().LetGoUnheld(), s.onHost.FlushDatagrams(ctx))
+	if err == nil { // no process has died, so the peers may see these connections end
+		err = errors.Join(s.net.Sockets().LetGoUnheld(), s.net.FlushDatagrams(ctx))
 	}
 	if err == nil && (heldSince(s.engine.Frozen()) || !s.lease.Valid()) {
 		err = errors.New("the ranks were suspended meanwhile")
@@ -343,7 +343,7 @@ func (s *supervisor) stop(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 		return r, err
 	}
 	r.LostRanks = append(r.LostRanks, s.endedSince()...)
-	r.BookSum = podapi.BookSum(s.link.Book(), q.Lost)
+	r.BookSum = podapi.BookSum(s.net.Book(), q.Lost)
 	return r, s.stopWrites(ctx)
 }
 
@@ -390,9 +390,7 @@ func (s *supervisor) rollback(ctx context.Context, q podapi.PhaseRequest) (podap
 		// A pod is rebuilt as a whole: its processes share one pid namespace.
 		return podapi.PhaseReply{LostRanks: s.spec.Placement.Ranks}, fmt.Errorf("ranks %v have ended since epoch %d", gone, q.Epoch)
 	}
-	if err := s.link.Move(q.NewBook(s.link.Book())); err != nil {
-		return podapi.PhaseReply{}, err
-	}
+	followMoves(s, q.NewBook(s.net.Book()))
 	if err := s.files.Refresh(ctx); err != nil {
 		return podapi.PhaseReply{}, err
 	}
@@ -415,9 +413,7 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 	if err := s.procs.Launched(ctx); err != nil {
 		return podapi.PhaseReply{}, fmt.Errorf("the pod has no link yet: %w", err)
 	}
-	if err := s.link.Move(q.Book); err != nil {
-		return podapi.PhaseReply{}, err
-	}
+	followMoves(s, q.Book)
 	if err := s.files.Refresh(ctx); err != nil {
 		return podapi.PhaseReply{}, err
 	}

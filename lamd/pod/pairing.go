@@ -64,7 +64,7 @@ func (p *pairer) resume(ctx context.Context, e *engine.Engine, q podapi.PhaseReq
 	if pairing == nil {
 		return podapi.PhaseReply{}, fmt.Errorf("attempt %d has captured no connections to resume", q.Attempt)
 	}
-	return e.Resume(ctx, pairing.Peers(), q.Promote)
+	return e.Resume(ctx, pairing.Peers())
 }
 
 // pairAll carries out podapi.OpPair.

@@ -20,7 +20,7 @@ import (
 )
 
 func TestPodAsksItsPeer(t *testing.T) {
-	mine := socket.Mark{Flow: socket.Flow{Local: "10.0.0.1:1", Remote: "10.0.0.2:2"}, State: 1, WriteSeq: 9, SendLen: 4}
+	mine := socket.Mark{Flow: socket.Flow{Local: "10.0.0.1:1", Remote: "10.0.0.2:2"}, State: 1, WriteSeq: 9}
 	theirs := []socket.Mark{{Flow: socket.Flow{Local: mine.Remote, Remote: mine.Local}, State: 1, RcvNxt: 6}}
 	for name, c := range map[string]struct {
 		theirs  []socket.Mark

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"net/netip"
 	"slices"
 
 	"github.com/lampause/lampause/engine/trial"
@@ -53,9 +52,7 @@ func (s *supervisor) preflight(ctx context.Context) ([]string, error) {
 	if !s.lease.Valid() {
 		return nil, launch.ErrUnleased
 	}
-	if s.spec.Spec.HasHostConnections() {
-		s.shield.Update() // as before a checkpoint
-	}
+	s.shield.Update() // as before a checkpoint
 	return s.engine.Preflight(ctx)
 }
 
@@ -68,11 +65,8 @@ func (s *supervisor) checkImage(ctx context.Context, e job.Epoch, w *job.Written
 	if err != nil || !s.spec.Spec.Preflight || s.kept.Load() != nil {
 		return err
 	}
-	var hosted netip.Addr
-	if s.spec.Spec.InHostNetwork() {
-		hosted = s.spec.Spec.HostAddresses[s.spec.Placement.Pod]
-	}
-	err = engine.Trial(ctx, w.Dir, s.owner.UID, s.owner.GID, s.spec.Polled, hosted)
+	self, _ := s.net.ForInit()
+	err = engine.Trial(ctx, w.Dir, s.owner.UID, s.owner.GID, s.spec.Polled, self.Self)
 	s.log.Info().Err(err).Uint64("epoch", uint64(e)).Msg("trial restore")
 	if errors.Is(err, trial.ErrSkipped) {
 		w.Stay.Notes = append(slices.Clip(w.Stay.Notes), err.Error())

@@ -157,7 +157,7 @@ func (h *harness) load(node int, lost ...job.PodIndex) (all, rebuilt []*testPod)
 	isLost := map[job.PodIndex]bool{}
 	for _, p := range lost {
 		isLost[p] = true
-		h.book[p].MAC = testMAC(h.dir, h.header.Incarnation, int(p))
+		h.book[p].MAC, h.book[p].Host = testMAC(h.header.Incarnation, int(p)), nodeAddr(node)
 	}
 	var survivors []*testPod
 	for _, p := range h.all() {
@@ -165,7 +165,7 @@ func (h *harness) load(node int, lost ...job.PodIndex) (all, rebuilt []*testPod)
 			survivors = append(survivors, p)
 		}
 	}
-	if _, err := h.each(survivors, func(*testPod) podapi.PhaseRequest { return podapi.PhaseRequest{Op: podapi.OpStop} }); err != nil {
+	if _, err := h.each(survivors, func(*testPod) podapi.PhaseRequest { return podapi.PhaseRequest{Op: podapi.OpStop, Lost: lost} }); err != nil {
 		h.t.Fatal(err)
 	}
 	h.broker.reset(h.header.Incarnation)

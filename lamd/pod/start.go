@@ -23,7 +23,6 @@ import (
 	"github.com/lampause/lampause/internal/files/unmapped"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/lamd/gate"
 	"github.com/lampause/lampause/lamd/pod/launch"
 	"github.com/lampause/lampause/mpi/fabriccheck"
 )
@@ -110,16 +109,14 @@ func readSpec(dir string) (podapi.PodSpec, error) {
 const insideArg = "--inside"
 
 // readyFD is the number under which the supervisor inherits a pipe to the
-// launcher; it writes readyWord there when it answers on its socket. gateFD is its socket
-// to the gate.
+// launcher; it writes readyWord there when it answers on its socket.
 const (
 	readyFD   = 3
-	gateFD    = 4
 	readyWord = "ready\n"
 )
 
 // launchSupervisor is the first stage of `lamd pod DIR`, run by the job's owner: it
-// starts the supervisor in a new user, network and mount namespace, in a session of
+// starts the supervisor in a new user and mount namespace, in a session of
 // its own, and returns when it is ready. The supervisor then is an orphan.
 func launchSupervisor(ctx context.Context, dir string) error {
 	logTo, err := os.OpenFile(filepath.Join(dir, logFile), os.O_CREATE|os.O_WRONLY|os.O_APPEND|unix.O_NOFOLLOW, 0o600)
@@ -143,26 +140,21 @@ func launchSupervisor(ctx context.Context, dir string) error {
 		}
 	}
 	defer server.Close()
-	out, network, err := networkOf(ctx, dir, logTo)
-	if err != nil {
-		return errors.Join(err, w.Close())
-	}
-	defer func() { _ = out.Close() }()                                       // the supervisor has its copy
 	cmd := exec.CommandContext(context.WithoutCancel(ctx), "/proc/self/exe", //nolint:gosec // ourselves
 		"pod", insideArg, strconv.Itoa(id.UID), strconv.Itoa(id.GID), dir)
 	cmd.Dir = "/"
 	cmd.Env = supervisorEnv()
 	cmd.Stdout, cmd.Stderr = logTo, logTo
-	cmd.ExtraFiles = []*os.File{w, out}
+	cmd.ExtraFiles = []*os.File{w}
 	unmapped.Pass(cmd, server)
 	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:  unix.CLONE_NEWUSER | network | unix.CLONE_NEWNS,
+		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWNS,
 		UidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Geteuid(), Size: 1}},
 		GidMappings: []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getegid(), Size: 1}},
 		Setsid:      true,
 	}
 	if err := cmd.Start(); err != nil {
-		return errors.Join(fmt.Errorf("create user, network and mount namespace: %w", err), w.Close())
+		return errors.Join(fmt.Errorf("create user and mount namespace: %w", err), w.Close())
 	}
 	if err := w.Close(); err != nil {
 		return err
@@ -175,22 +167,6 @@ func launchSupervisor(ctx context.Context, dir string) error {
 		return fmt.Errorf("supervisor did not start: %s (see %s)", bytes.TrimSpace(said), logTo.Name())
 	}
 	return cmd.Process.Release()
-}
-
-// networkOf returns what the supervisor of a pod gets at gateFD, and the flag for its network namespace, if it has one. The
-// gate stays in the namespace that the supervisor leaves.
-func networkOf(ctx context.Context, dir string, log *os.File) (out *os.File, flag uintptr, err error) {
-	if inHostNetwork(dir) {
-		out, err = os.Open(os.DevNull)
-		return out, 0, err
-	}
-	out, err = gate.Start(ctx, "/proc/self/exe", log)
-	return out, unix.CLONE_NEWNET, err
-}
-
-func inHostNetwork(dir string) bool {
-	spec, _ := readSpec(dir) // the supervisor reports that
-	return spec.Spec.InHostNetwork()
 }
 
 // supervisorEnv is the environment of the supervisor: nothing of the job's, and

@@ -23,7 +23,6 @@ import (
 	"github.com/lampause/lampause/internal/base/statefile"
 	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/files/scratchdir"
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/internal/governor"
 	"github.com/lampause/lampause/lamd/peer/liveness"
@@ -42,7 +41,6 @@ import (
 	"github.com/lampause/lampause/mpi/remote"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/scratch"
-	"github.com/lampause/lampause/process/socket"
 	"github.com/lampause/lampause/process/wishes"
 )
 
@@ -55,7 +53,7 @@ type supervisor struct {
 	spec   podapi.PodSpec
 	owner  launch.Owner
 	log    zerolog.Logger
-	link   podLink
+	net    *hostnet.Network
 	engine *engine.Engine
 	pairer pairer
 
@@ -74,10 +72,8 @@ type supervisor struct {
 	lifelines  *liveness.Set
 	governor   *governor.Governor
 
-	accepts acceptServer
-	onHost  *hostnet.Network // the link of a pod without a network namespace; else nil
-	suffix  string           // then it ends the names of abstract sockets
-	frozen  atomic.Bool      // a checkpoint has begun, ever
+	suffix string      // ends the names of abstract sockets
+	frozen atomic.Bool // a checkpoint has begun, ever
 
 	consent   *callbacks.Programs
 	fabric    *fabric.Server       // nil unless the job has one
@@ -100,8 +96,8 @@ type supervisor struct {
 
 // runSupervisor is the second stage of `lamd pod DIR`: it runs inside S until
 // the pod is killed, its directory is removed, or pod-init dies.
-func runSupervisor(ctx context.Context, dir string, owner launch.Owner, ready, out *os.File, log zerolog.Logger) error {
-	s, err := newSupervisor(dir, owner, out, log)
+func runSupervisor(ctx context.Context, dir string, owner launch.Owner, ready *os.File, log zerolog.Logger) error {
+	s, err := newSupervisor(dir, owner, log)
 	if err != nil {
 		return err
 	}
@@ -121,7 +117,7 @@ func runSupervisor(ctx context.Context, dir string, owner launch.Owner, ready, o
 	return s.run(ctx, l)
 }
 
-func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Logger) (*supervisor, error) {
+func newSupervisor(dir string, owner launch.Owner, log zerolog.Logger) (*supervisor, error) {
 	spec, err := readSpec(dir)
 	if err != nil {
 		return nil, err
@@ -138,16 +134,15 @@ func newSupervisor(dir string, owner launch.Owner, out *os.File, log zerolog.Log
 	if i < 0 || spec.Book[i].Hostname == "" {
 		return nil, fmt.Errorf("pod %d: not in its own address book", spec.Placement.Pod)
 	}
-	if err := makeLink(s, spec.Book[i], out); err != nil {
+	if err := makeNetwork(s, spec.Book[i]); err != nil {
 		return nil, err
 	}
 	scope := files.ScratchScope(&spec.Spec)
 	s.procs = launch.New(launch.Config{
-		Redirects: redirectsOf(&spec, spec.Book[i]),
-		Spec:      &s.spec.Spec, Local: spec.Placement.Ranks, Node: spec.Node, Owner: owner, Hostname: spec.Book[i].Hostname, TmpDir: spec.TmpDir,
+		Spec: &s.spec.Spec, Local: spec.Placement.Ranks, Node: spec.Node, Owner: owner, Hostname: spec.Book[i].Hostname, TmpDir: spec.TmpDir,
 		LogPath: filepath.Join(dir, logFile), Hosts: hostsOf(&spec), Given: s.givenTo, Files: s.filesOf(&spec, &scope), Hears: callbacks.Name, Log: s.log,
-		Alarm: func() (*os.File, error) { return s.lease.Alarm() }, Overdue: s.overdue, Warn: func(text string) { s.events.Warn(text) }, Shared: sharedNetwork(s),
-		Calls: s.accepts.calls, IsServer: pause.IsServer,
+		Alarm: func() (*os.File, error) { return s.lease.Alarm() }, Overdue: s.overdue, Warn: func(text string) { s.events.Warn(text) }, Network: s.net,
+		IsServer: pause.IsServer,
 	})
 	s.files = files.New(files.Config{
 		Spec: &s.spec.Spec, Node: spec.Node, First: spec.Placement.Pod == 0, Witness: s.procs.Files, Leased: func() bool { return s.lease.Valid() }, Log: s.log,
@@ -223,15 +218,14 @@ func (s *supervisor) makeParts() error {
 	s.lease = lease.New(ttl, time.Duration(s.spec.OrphanMS)*time.Millisecond)
 	s.mpi, err = mpi.New(mpi.Config{
 		Pod: s.spec, Lamd: s.lamdSocket(), Header: s.currentHeader, Running: s.procs.Running, Events: mpiEvents{s}, Log: s.log,
-		Unread: func() []string { return s.engine.Streams().Unread() },
 	})
 	if err != nil {
 		return err
 	}
 	s.identities = undo.Identities{Files: undo.FilesOf(&s.spec.Spec), Witness: s.procs.Files}
 	s.engine, err = engine.New(engine.Config{
-		Pod: s.spec, Ranks: s.members, Processes: s.procs, Lingered: s.lingered, Undone: s.files.Undone, Guard: s.files.Guard, Overdue: s.overdue, Hosts: s.link, Log: s.log,
-		Scratch: s.scratch, Promotes: s.promotes(), Hosted: hostedStreams(s), Queues: s.accepts.queues, Identities: s.identities.Table,
+		Pod: s.spec, Ranks: s.members, Processes: s.procs, Lingered: s.lingered, Undone: s.files.Undone, Guard: s.files.Guard, Overdue: s.overdue, Log: s.log,
+		Scratch: s.scratch, Streams: s.net.Sockets().Streams(), Identities: s.identities.Table,
 	})
 	if err != nil {
 		return err
@@ -242,10 +236,7 @@ func (s *supervisor) makeParts() error {
 		Exits:     s.procs.Exits,
 		Phases:    s.mpi.Phases,
 		Init:      s.procs.InitPID,
-		Mourns:    s.procs.Mourns,
-		Guarded:   s.spec.Spec.PromoteMPIOnly || s.spec.Spec.Launcher == job.LauncherOpenMPI || s.onHost != nil,
-		NoRules:   s.onHost != nil,
-	}, s.engine.Streams(), s.log)
+	}, s.net.Sockets(), s.log)
 	return nil
 }
 
@@ -274,20 +265,14 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 		s.files.WatchLosses(ctx, func(l job.JournalLoss) { s.events.Add(podapi.Event{Kind: record.JournalLoss, Loss: l}) })
 		return nil
 	})
-	g.Go(func() error { return s.link.Run(ctx) })
-	if s.accepts.run != nil {
-		g.Go(func() error { return s.accepts.run(ctx) })
-	}
-	g.Go(func() error {
-		s.tellNoWayOut(ctx)
-		return nil
-	})
+	context.AfterFunc(ctx, func() { s.lifelines.Announce(context.WithoutCancel(ctx)) }) // ctx ends as soon as pod-init has
+	g.Go(func() error { return s.net.Run(ctx) })
+	g.Go(func() error { return tellNoWayOut(ctx, s) })
 	g.Go(func() error {
 		s.engine.Standby().Watch(ctx)
 		return nil
 	})
 	g.Go(func() error { return s.shield.Run(ctx) })
-	g.Go(func() error { return s.watchConnections(ctx) })
 	if s.spec.Spec.Launcher != "" && len(s.spec.Layout) > 1 {
 		g.Go(func() error { return s.mpi.WatchFinalize(ctx, s.procs.Everybody, s.phases.Idle) })
 	}
@@ -306,12 +291,6 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	if len(s.scriptOutputs()) > 0 {
 		g.Go(func() error { return s.stdio.ServeFlushes(ctx, stdio.FlushSocket+s.suffix) })
 	}
-	if s.spec.LinkReady {
-		g.Go(func() error {
-			_ = s.build(ctx, "") // an error is logged, and returned to a later POST /v1/link
-			return nil
-		})
-	}
 	err := g.Wait()
 	if cause := context.Cause(ctx); errors.Is(cause, errKilled) {
 		err = nil
@@ -321,29 +300,20 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 }
 
 // build connects the pod and starts it, unless a restore follows: then its ranks
-// are rebuilt. It may be repeated. link is "" when there is no link to configure.
+// are rebuilt. It may be repeated. A standby is not connected.
 //
 // Expected errors: *launch.StartError; anything else is the machine's fault.
-func (s *supervisor) build(ctx context.Context, link string) error {
+func (s *supervisor) build(ctx context.Context) error {
 	started := s.tellStarted
 	if s.spec.Restore {
 		started = nil
 	}
-	return s.procs.Launch(ctx, func() error { return s.link.Connect(link) }, started)
-}
-
-// leavingMax is how long a pod stays after its ranks have ended, to deliver their last bytes to
-// servers outside of the job; on a host the kernel would do that. It is shorter than lamd's wait for
-// the end of a pod.
-const leavingMax = 3 * time.Second
-
-func (s *supervisor) awaitLeaving() {
-	for begin := time.Now(); time.Since(begin) < leavingMax; time.Sleep(10 * time.Millisecond) {
-		if on, err := s.engine.Leaving(); !on || err != nil {
-			return
+	return s.procs.Launch(ctx, func() error {
+		if s.standing.Load() {
+			return nil
 		}
-	}
-	s.log.Warn().Msg("a server outside of the job has not taken all that ranks sent before they ended")
+		return connectPod(s)
+	}, started)
 }
 
 // confessMax is how long the end of a pod waits for its file servers. It is shorter than lamd's wait.
@@ -375,14 +345,6 @@ func (s *supervisor) stopWriting() (over, initDied bool) {
 
 // endPod ends every process of the pod; it may be repeated.
 func (s *supervisor) endPod() error {
-	if s.procs.AllEnded() {
-		s.awaitLeaving()
-	}
-	// The link goes first, so that no FIN or RST of the dying ranks reaches other
-	// pods (network.Shield).
-	if err := s.link.Cut(); err != nil {
-		s.log.Warn().Err(err).Msg("link not taken down")
-	}
 	_, initDied := s.stopWriting()
 	if !s.lease.Overdue() { // else the pod must end at once
 		s.lifelines.Announce(context.Background())
@@ -395,13 +357,6 @@ func (s *supervisor) endPod() error {
 	}
 	if !s.standing.Load() && !s.left.Load() { // else the job is running, and has not left its files
 		s.files.RecordStop()
-	}
-	if s.onHost != nil {
-		return nil
-	}
-	// Orphaned sockets of killed ranks would hold memory and the namespace for minutes.
-	if err := socket.New(kernel.New(nil), -1, s.log).Forget(); err != nil {
-		s.log.Warn().Err(err).Msg("connections of the pod live on for a while")
 	}
 	return nil
 }

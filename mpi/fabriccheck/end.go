@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/lampause/lampause/mpi/companion"
@@ -41,8 +40,6 @@ type Answer struct {
 
 // End is a host's end of a connection. The zero value is ready.
 type End struct {
-	// Isolation applies to a check of lampause's own verbs code. It may be nil.
-	Isolation *syscall.SysProcAttr
 	// Site has the settings of this host, for a check of the site's libfabric.
 	Site Site
 
@@ -97,9 +94,9 @@ func (e *End) readAnswer() Answer {
 
 func (e *End) start(ctx context.Context, program string, o Order) error {
 	cmd := exec.CommandContext(ctx, program, "--peer")
-	cmd.Env, cmd.SysProcAttr = append(os.Environ(), o.Settings...), e.Isolation
+	cmd.Env = append(os.Environ(), o.Settings...)
 	if o.Site {
-		cmd.Args[1], cmd.SysProcAttr = "--ofi", nil
+		cmd.Args[1] = "--ofi"
 		cmd.Env = applySettings(cmd.Env, e.Site.Settings())
 	}
 	in, err := cmd.StdinPipe()

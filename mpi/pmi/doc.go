@@ -38,8 +38,7 @@
 //     never completed early.
 //
 // Releasing is harmless for the receivers: a rank in this barrier has flushed
-// what it sent, the kernel delivers it although the process ends (the pod's
-// network namespace outlives its ranks until the whole job has ended), and the
+// what it sent, the kernel delivers it although the process ends, and the
 // late rank's own arrival finds the barrier completed.
 //
 // # Limits

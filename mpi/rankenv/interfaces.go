@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/internal/base/statefile"
-
 	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
@@ -52,6 +51,9 @@ func (v vars) renameInterfaces(t Target) {
 // environment may come from another host, by a launcher or by a move. link is called only for one of a pod.
 func Relink(env []string, link func() string) []string {
 	i := slices.IndexFunc(env, func(entry string) bool { return strings.HasPrefix(entry, linkVariable+"=") })
+	if i < 0 && slices.Contains(env, "UCX_TCP_KEEPIDLE=inf") && slices.Contains(env, "UCX_NET_DEVICES="+PodLink) { // of a pod of release 0.3 or earlier
+		env, i = append(slices.Clone(env), linkVariable+"="+PodLink), len(env)
+	}
 	if i < 0 || env[i] == linkVariable+"=lo" {
 		return nil
 	}
@@ -84,10 +86,9 @@ func (v vars) selectHydraInterface(t Target) {
 	}
 }
 
-// HostNetwork returns the variables of a pod in its host's network. They keep Open MPI from the host's IPv6 addresses, which
-// it finds in /proc.
-func HostNetwork() map[string]string {
-	return vars{"OMPI_MCA_btl_tcp_disable_family": "6", "OMPI_MCA_oob_tcp_disable_ipv6_family": "1", "PRTE_MCA_oob_tcp_disable_ipv6_family": "1"}
+// avoidIPv6 keeps Open MPI from the host's IPv6 addresses, which it finds in /proc.
+func (v vars) avoidIPv6() {
+	v["OMPI_MCA_btl_tcp_disable_family"], v["OMPI_MCA_oob_tcp_disable_ipv6_family"], v["PRTE_MCA_oob_tcp_disable_ipv6_family"] = "6", "1", "1"
 }
 
 // FromFiles returns the interface settings of Open MPI's parameter files as variables, except those that env

@@ -17,7 +17,7 @@ func TestManualListsVariables(t *testing.T) {
 	patterns := regexp.MustCompile("`([\\w*]+)`").FindAllStringSubmatch(string(page), -1)
 	onOneNode := Make([]string{"SLURM_JOB_NUM_NODES=1", "SLURM_TASKS_PER_NODE=2", ScriptVariable + "=1"}, Target{})
 	inPod := Make(nil, Target{
-		Pod: true, Launcher: &Launcher{Unbound: true}, Fabric: "rdma", MPILibrary: "libmpi.so", Uncorrected: true, Set: HostNetwork(),
+		Pod: true, Launcher: &Launcher{Unbound: true}, Fabric: "rdma", MPILibrary: "libmpi.so", Uncorrected: true,
 	})
 	for name := range parse(slices.Concat(onOneNode, inPod)) {
 		if !slices.ContainsFunc(patterns, func(m []string) bool {

@@ -33,7 +33,7 @@ type Target struct {
 	Temp string
 }
 
-// PodLink is the name of a pod's network interface.
+// PodLink stands for the name of a pod's network interface, until that is known.
 const PodLink = "eth0"
 
 // link returns the interface for TCP between ranks. On one node that is the loopback interface, whose
@@ -56,6 +56,7 @@ func Make(env []string, t Target) []string {
 		v.dropOuterLauncher()
 		v.keepSitePorts(t)
 		v.renameInterfaces(t)
+		v.avoidIPv6()
 		maps.Copy(v, job.FixedEnv())
 	} else {
 		v.launchLocally()
@@ -116,6 +117,7 @@ func (v vars) selectAgain(t Target) {
 		t.Fabric, t.MPILibrary = v.fabric(), v[libraryVariable]
 		v.keepSitePorts(t)
 		v.renameInterfaces(t)
+		v.avoidIPv6()
 		maps.Copy(v, job.FixedEnv())
 	}
 	v.selectTransports(t)

@@ -15,7 +15,6 @@
 // connections, transparently to this package. So there are no timeouts
 // and no keepalive: a host that does not answer is being replaced.
 //
-// Only the hosts of the job are served. Their addresses identify them: replies go to the
-// hardware address that the job's address book has for each (lamd/nodelink), so no other host can complete a
-// connection from such an address.
+// Only the hosts of the job are served. Their addresses identify them, as a pod accepts only the connections of
+// its job (lamd/pod/hostnet).
 package remote

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"os/signal"
+	"strconv"
 	"sync"
 	"syscall"
 
@@ -43,7 +44,9 @@ func Keep(ctx context.Context, args []string) (int, error) {
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGXCPU)
 	c := newChildren()
-	l, err := listen(ctx, Port)
+	conf := &net.ListenConfig{KeepAlive: -1}
+	conf.SetMultipathTCP(false) // checkpoints do not support that
+	l, err := conf.Listen(ctx, "tcp4", ":"+strconv.Itoa(Port))
 	if err != nil {
 		return 0, err
 	}
@@ -51,13 +54,6 @@ func Keep(ctx context.Context, args []string) (int, error) {
 	over := make(chan struct{})
 	dismissed := sync.OnceFunc(func() { close(over) })
 	go k.serve(l, func(conn net.Conn) { k.answer(conn, dismissed) })
-	for _, server := range o.Forward {
-		l, err := listen(ctx, int(server.Port()))
-		if err != nil {
-			return 0, err
-		}
-		go k.forward(context.WithoutCancel(ctx), l, server)
-	}
 	if len(o.Launcher) == 0 {
 		for {
 			select {

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"flag"
-	"net/netip"
 	"os"
 )
 
@@ -12,8 +11,6 @@ type Options struct {
 	Input      string   // the launcher's standard input; empty: the keeper's
 	JoinOutput bool     // the launcher's standard error is the keeper's standard output
 	Adopt      bool     // orphaned processes become children of the keeper, and so stay in its checkpoints
-
-	Forward []netip.AddrPort // servers that the pod offers under their own port numbers
 }
 
 // Args returns the arguments that make the program such a keeper.
@@ -28,9 +25,6 @@ func (o Options) Args() []string {
 	if o.Adopt {
 		args = append(args, "-adopt")
 	}
-	for _, server := range o.Forward {
-		args = append(args, "-forward", server.String())
-	}
 	return append(args, o.Launcher...)
 }
 
@@ -39,11 +33,6 @@ func parseOptions(args []string) (o Options, err error) {
 	f.StringVar(&o.Input, "input", "", "the launcher's standard input")
 	f.BoolVar(&o.JoinOutput, "join-output", false, "send the launcher's standard error to standard output")
 	f.BoolVar(&o.Adopt, "adopt", false, "adopt orphaned processes")
-	f.Func("forward", "forward a port to this server", func(text string) error {
-		server, err := netip.ParseAddrPort(text)
-		o.Forward = append(o.Forward, server)
-		return err
-	})
 	err = f.Parse(args)
 	o.Launcher = f.Args()
 	return o, err

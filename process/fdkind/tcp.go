@@ -50,7 +50,7 @@ func (t *Inventory) ReplaceSockets(ctx context.Context, sockets map[uint64]*fdst
 	return nil
 }
 
-// PinSockets prevents the promotion of connections whose epoll registrations no process could recreate.
+// PinSockets prevents the replacement of connections whose epoll registrations no process could recreate.
 func (t *Inventory) PinSockets() {
 	_, stray := socketRegistrations(t)
 	for _, cookie := range stray {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/netip"
 
-	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
@@ -39,12 +38,4 @@ func tuple(family int, local, remote netip.AddrPort) kernel.TCPTuple {
 	copy(t.Local[:], l[:])
 	copy(t.Remote[:], r[:])
 	return t
-}
-
-// shift returns the offset in sequence space of the stream from one address to another, in
-// generation gen. Both ends compute the same value.
-func shift(gen uint64, from, to netip.AddrPort) uint32 {
-	b, _ := from.MarshalBinary() // never fails
-	c, _ := to.MarshalBinary()
-	return uint32(xxh3.HashSeed(append(b, c...), gen))
 }

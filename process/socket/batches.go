@@ -11,7 +11,7 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// greeting is the first message between two Hosted pods.
+// greeting is the first message between two pods.
 type greeting struct {
 	Names uint64 // a hash of the names of all moves
 	Batch int    // how many sockets the pod borrows at a time
@@ -22,7 +22,7 @@ var errOtherConnections = errors.New("the two pods have different connections wi
 // greet makes the connection of the talk, and returns its moves in the batches that the other pod has, too.
 func (t *talk) greet(ctx context.Context) ([][]*transfer, error) {
 	t.hangUp()
-	fd, err := t.set.streams.promoted.join(ctx, t.pod, t.name)
+	fd, err := t.set.streams.hosted.join(ctx, t.pod, t.name)
 	if err == nil {
 		err = t.over(fd)
 	}
@@ -80,18 +80,18 @@ func exchangeList[T any](ctx context.Context, t *talk, mine []T) ([]T, error) {
 	return theirs, err
 }
 
-// isSelf reports whether an address is one of this pod. h may be nil.
-func (h *Hosted) isSelf(a netip.Addr) bool { return h != nil && (a == h.self || a.IsLoopback()) }
+// isSelf reports whether an address is one of this pod.
+func (h *Hosted) isSelf(a netip.Addr) bool { return a == h.self || a.IsLoopback() }
 
 // join is Hosts.Join, also for the two ends of a connection within the pod.
-func (t *promotions) join(ctx context.Context, pod netip.Addr, name string) (int, error) {
-	if !t.hosted.isSelf(pod) {
-		return t.hosts.Join(ctx, pod, name)
+func (h *Hosted) join(ctx context.Context, pod netip.Addr, name string) (int, error) {
+	if !h.isSelf(pod) {
+		return h.hosts.Join(ctx, pod, name)
 	}
 	mine := make(chan int)
-	theirs, second := t.hosted.meetings.LoadOrStore(name, mine)
+	theirs, second := h.meetings.LoadOrStore(name, mine)
 	if !second {
-		defer t.hosted.meetings.CompareAndDelete(name, mine)
+		defer h.meetings.CompareAndDelete(name, mine)
 		select {
 		case fd := <-mine:
 			return fd, nil
@@ -99,7 +99,7 @@ func (t *promotions) join(ctx context.Context, pod netip.Addr, name string) (int
 			return -1, context.Cause(ctx)
 		}
 	}
-	client, server, err := loopbackPair(t.sys, 0)
+	client, server, err := loopbackPair(h.sys, 0)
 	if err != nil {
 		return -1, err
 	}
@@ -107,6 +107,6 @@ func (t *promotions) join(ctx context.Context, pod netip.Addr, name string) (int
 	case theirs.(chan int) <- server: //nolint:forcetypeassert // the map has nothing else
 		return client, nil
 	case <-ctx.Done():
-		return -1, errors.Join(context.Cause(ctx), t.sys.Close(client), t.sys.Close(server))
+		return -1, errors.Join(context.Cause(ctx), h.sys.Close(client), h.sys.Close(server))
 	}
 }

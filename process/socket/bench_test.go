@@ -13,8 +13,8 @@ import (
 
 // benchPairs makes connections that hold size unread bytes each: what fits the
 // receive queue there, the rest in the send queue.
-func benchPairs(b *testing.B, pairs, size int) (*stage, *Streams) {
-	s := newStage(b)
+func benchPairs(b *testing.B, pairs, size int) *podStage {
+	s := newPodStage(b)
 	for range pairs {
 		l := s.listener()
 		a, c := s.pair(l)
@@ -29,7 +29,7 @@ func benchPairs(b *testing.B, pairs, size int) (*stage, *Streams) {
 		}
 		s.arrives(c, min(size, 1<<19))
 	}
-	return s, s.streams(nil)
+	return s
 }
 
 func sizes() []int { return []int{0, 64 << 10, 1 << 20} }
@@ -45,9 +45,9 @@ const benchConns = 3 // of a rank in a job of four
 
 // BenchmarkScan is the inventory: duplicates, options, states.
 func BenchmarkScan(b *testing.B) {
-	s, st := benchPairs(b, benchConns, 0)
+	s := benchPairs(b, benchConns, 0)
 	for b.Loop() {
-		set, err := st.Scan(b.Context(), s.procs())
+		set, err := s.hosted.Streams().Scan(b.Context(), s.procs())
 		must(b, err)
 		must(b, set.Close())
 	}
@@ -58,8 +58,8 @@ func BenchmarkScan(b *testing.B) {
 func BenchmarkCapture(b *testing.B) {
 	for _, size := range sizes() {
 		b.Run(fmt.Sprintf("%dKB", size>>10), func(b *testing.B) {
-			s, st := benchPairs(b, benchConns, size)
-			set, err := st.Scan(b.Context(), s.procs())
+			s := benchPairs(b, benchConns, size)
+			set, err := s.hosted.Streams().Scan(b.Context(), s.procs())
 			must(b, err)
 			for b.Loop() {
 				must(b, set.CaptureSend(b.Context()))
@@ -75,13 +75,13 @@ func BenchmarkCapture(b *testing.B) {
 func BenchmarkRestore(b *testing.B) {
 	for _, size := range sizes() {
 		b.Run(fmt.Sprintf("%dKB", size>>10), func(b *testing.B) {
-			s, st := benchPairs(b, benchConns, size)
-			rec, err := s.capture(st)
+			s := benchPairs(b, benchConns, size)
+			rec, err := s.capture()
 			must(b, err)
 			gen := uint64(os.Getpid())
 			for b.Loop() {
 				gen++
-				must(b, s.back(st, rec, gen))
+				must(b, s.back(rec, gen))
 			}
 			perEnd(b, benchConns)
 		})
@@ -92,14 +92,14 @@ func BenchmarkRestore(b *testing.B) {
 // kernel calls on sockets for each end.
 func BenchmarkFullNode(b *testing.B) {
 	const pairs = 1024
-	s := newStage(b)
+	s := newPodStage(b)
 	l := s.listener()
 	for range pairs {
 		s.pair(l)
 	}
 	var calls atomic.Int64
-	st := s.streams(func(string, int) unix.Errno { calls.Add(1); return 0 })
-	rec, err := s.capture(st)
+	s.hook = func(string, int) unix.Errno { calls.Add(1); return 0 }
+	rec, err := s.capture()
 	must(b, err)
 	measure := func(name string, step func() error) {
 		b.Run(name, func(b *testing.B) {
@@ -116,12 +116,12 @@ func BenchmarkFullNode(b *testing.B) {
 	}
 	gen := uint64(0)
 	measure("checkpoint", func() error {
-		_, err := s.capture(st)
+		_, err := s.capture()
 		return err
 	})
 	measure("rollback", func() error {
 		gen++
-		return s.back(st, rec, gen)
+		return s.back(rec, gen)
 	})
 	for fd := range s.open {
 		must(b, s.sys.SetSockLinger(fd, true, 0))
@@ -129,11 +129,11 @@ func BenchmarkFullNode(b *testing.B) {
 	}
 	measure("restart", func() error {
 		gen++
-		r, err := st.Restore(b.Context(), rec, nil, gen)
+		r, err := s.hosted.Streams().Restore(b.Context(), rec, nil, gen)
 		if err != nil {
 			return err
 		}
-		return errors.Join(r.Release(b.Context()), r.Close(), st.Forget())
+		return errors.Join(r.Release(b.Context()), r.Close())
 	})
 }
 

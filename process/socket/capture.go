@@ -1,22 +1,13 @@
 package socket
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"net/netip"
-	"sync/atomic"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/process/socket/sockopt"
 )
-
-// segmentSlack is what a send queue may hold beyond the bytes that are not
-// acknowledged: the acknowledged part of its first segment.
-const segmentSlack = 64 << 10
 
 // maxQueue bounds what is read from one queue.
 const maxQueue = 256 << 20
@@ -24,34 +15,20 @@ const maxQueue = 256 << 20
 // captureTries bounds the attempts to read a queue that changes meanwhile.
 const captureTries = 1000
 
-// CaptureSend copies the send queue of every connection. The sockets stay as they
-// are; the kernel goes on moving bytes meanwhile.
+// CaptureSend notes how far the program has written to every connection. The kernel goes on moving bytes meanwhile.
 //
 // Precondition: no obstacles, or the caller accepts them.
-// Expected errors: kernel errors with EPERM (no CAP_NET_ADMIN over the network
-// namespace).
+// Expected errors: kernel errors.
 func (set *Set) CaptureSend(ctx context.Context) error {
 	if set.streams.local {
 		return set.settle(ctx)
 	}
-	return set.capture(ctx, "send queue", set.countAcked(), (*end).captureSent)
-}
-
-func (e *end) captureSent() error {
-	switch {
-	case !e.connected():
-		return nil
-	case e.promoted != nil:
-		return e.countSent()
-	}
-	return e.captureSend()
+	return set.capture(ctx, "send queue", set.countAcked(), (*end).countSent)
 }
 
 // CaptureRecv copies the unread bytes of every connection.
 //
-// Precondition: CaptureSend is done on *every* pod of the job. Otherwise a byte
-// could be acknowledged, and so no longer in the sender's copy, but not yet in
-// ours.
+// Precondition: CaptureSend is done on *every* pod of the job.
 // Expected errors: as for CaptureSend.
 func (set *Set) CaptureRecv(ctx context.Context) error {
 	if !set.streams.local {
@@ -68,10 +45,8 @@ func (set *Set) CaptureRecv(ctx context.Context) error {
 			return e.captureOver()
 		case e.connected() && set.streams.local:
 			return e.peekRecv()
-		case e.connected() && e.promoted != nil:
-			return e.captureRecv()
 		case e.connected():
-			return e.underRepair(kernel.QueueRecv, e.captureRecv)
+			return e.captureRecv()
 		}
 		return nil
 	})
@@ -93,103 +68,11 @@ func (set *Set) capture(ctx context.Context, what string, ends []*end, one func(
 	})
 }
 
-// underRepair runs fn in repair mode with a queue chosen, and leaves repair mode
-// again also after an error.
-func (e *end) underRepair(queue int, fn func() error) (err error) {
-	if err := e.sys.TCPRepair(e.fd()); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, leaveRepair(e.sys, e.fd(), false, e.tcp.Options[sockopt.ReuseAddr])) }()
-	if err := e.sys.TCPQueue(e.fd(), queue); err != nil {
-		return err
-	}
-	return fn()
-}
-
-// leaveRepair ends repair mode and sets SO_REUSEADDR, which repair mode changed.
-// Each call is repeated once if it fails: a socket that stays in repair mode
-// sends nothing any more.
-func leaveRepair(sys *kernel.Sys, fd int, probe bool, reuse int) error {
-	err := twice(func() error { return sys.TCPRepairOff(fd, probe) })
-	if reuse != 0 {
-		err = errors.Join(err, twice(func() error {
-			return sys.SetSockInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, reuse)
-		}))
-	}
-	if err != nil {
-		return fmt.Errorf("socket left in repair mode: %w", err)
-	}
-	return nil
-}
-
 func twice(fn func() error) error {
 	if err := fn(); err == nil {
 		return nil
 	}
 	return fn()
-}
-
-func (e *end) captureSend() error {
-	return e.underRepair(kernel.QueueSend, func() error {
-		if err := e.captureLimits(); err != nil {
-			return err
-		}
-		if err := e.describeState(); err != nil {
-			return err
-		}
-		if e.tcp.State == stateClose {
-			return errEnded
-		}
-		seq, err := e.sys.TCPSeq(e.fd())
-		if err != nil {
-			return err
-		}
-		if finSent(e.tcp.State) {
-			seq-- // the FIN itself
-			e.tcp.Closed = true
-		}
-		if e.tcp.Send, err = e.peekSend(); err != nil {
-			return err
-		}
-		e.writeSeq = seq
-		e.tcp.SendSeq = seq - uint32(len(e.tcp.Send))
-		e.gotSend = true
-		return nil
-	})
-}
-
-// captureLimits reads what the handshake agreed on.
-func (e *end) captureLimits() error {
-	mss, err := e.sys.SockInt(e.fd(), unix.IPPROTO_TCP, unix.TCP_MAXSEG) // the clamp, under repair
-	if err != nil {
-		return err
-	}
-	w, err := e.sys.TCPWindow(e.fd())
-	e.tcp.MSS, e.tcp.MaxWindow = uint32(mss), w.MaxWindow
-	return err
-}
-
-// peekSend returns a copy of the send queue. It can only shrink meanwhile.
-func (e *end) peekSend() ([]byte, error) {
-	n, err := e.sys.SockIoctl(e.fd(), unix.SIOCOUTQ)
-	if err != nil || n == 0 {
-		return nil, err
-	}
-	for size := n + segmentSlack; size <= maxQueue; size *= 2 {
-		buf := make([]byte, size)
-		n, err := e.sys.Peek(e.fd(), buf, 0)
-		if errors.Is(err, unix.EFAULT) {
-			continue // more acknowledged bytes in front than expected
-		}
-		if err != nil || n == 0 {
-			return nil, err
-		}
-		if n > size/2 {
-			return buf[:n:n], nil
-		}
-		return bytes.Clone(buf[:n]), nil
-	}
-	return nil, fmt.Errorf("send queue of %d bytes is too long", n)
 }
 
 func (e *end) captureRecv() error {
@@ -218,19 +101,14 @@ func (e *end) captureRecv() error {
 }
 
 // rcvNxt returns the sequence number that the next byte will have.
-// Precondition: the receive queue is chosen, unless e is promoted.
 func (e *end) rcvNxt() (uint32, error) {
-	if e.promoted == nil {
-		return e.sys.TCPSeq(e.fd())
-	}
 	info, err := e.sys.TCPInfo(e.fd())
-	return uint32(info.Received) - e.promoted.received, err
+	return uint32(info.Received) - e.conn.received, err
 }
 
 // recvRange returns the sequence number of the first unread byte and how many
 // there are, and notes whether the stream ends with them. It looks again when
-// bytes arrive between its calls. Bytes that arrive later do not matter: the
-// sender's copy has them.
+// bytes arrive between its calls. Bytes that arrive later are left to Settle.
 func (e *end) recvRange() (start uint32, n int, err error) {
 	before, err := e.rcvNxt()
 	if err != nil {
@@ -286,7 +164,7 @@ func (e *end) captureOver() error {
 		return err
 	}
 	if e.outside.IsValid() && e.tcp.Reset {
-		n = 0 // breakOff drops them
+		n = 0 // a reset drops them
 	}
 	buf := make([]byte, n)
 	if n > 0 {
@@ -321,22 +199,17 @@ func (set *Set) Marks() []Mark {
 		if e.tcp.Remote == "" || e.tcp.PeerGone {
 			continue
 		}
-		marks = append(marks, set.mark(e))
+		marks = append(marks, e.mark())
 	}
 	return marks
 }
 
-func (set *Set) mark(e *end) Mark {
-	var unpaired *atomic.Bool
-	if e.promoted != nil && set.streams.promoted.hosted != nil {
-		unpaired = &e.promoted.unpaired
+func (e *end) mark() Mark {
+	m := Mark{Flow: e.flow(), Rank: e.rank, State: e.state(), WriteSeq: e.writeSeq, RcvNxt: e.tcp.RecvSeq, RecvLen: len(e.tcp.Recv)}
+	if e.conn != nil {
+		m.unpaired = &e.conn.unpaired
 	}
-	return Mark{
-		Flow: e.flow(), Rank: e.rank, Cookie: e.tcp.Cookie, State: e.state(),
-		WriteSeq: e.writeSeq, SendLen: len(e.tcp.Send),
-		RcvNxt: e.tcp.RecvSeq, RecvLen: len(e.tcp.Recv), unpaired: unpaired,
-		Promoted: e.promoted != nil, Room: set.streams.promoted.roomFor(e), Hosted: set.streams.promoted.onHost() != nil,
-	}
+	return m
 }
 
 // Record returns what was captured. It shares the bytes with the set, which is
@@ -351,7 +224,7 @@ func (set *Set) Record() (*Record, error) {
 		}
 		t := e.tcp
 		t.State = e.state()
-		e.promoted.describe(&t)
+		e.conn.describe(&t)
 		if !e.connected() {
 			t.Remote = ""
 		}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -27,22 +28,23 @@ func failing(n int) (kernel.Hook, *bool) {
 // TestCaptureFailures fails every kernel call of a capture in turn. The
 // connection is unharmed each time.
 func TestCaptureFailures(t *testing.T) {
-	s := newStage(t)
+	s := newPodStage(t)
 	a, b := s.pair(s.listener())
 	must(t, unix.SetsockoptInt(a, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1))
 	s.write(a, "pending")
 	s.arrives(b, 7)
-	errs := 0
+	_, err := s.capture()
+	must(t, err)
+	errs, before := 0, openSockets(t)
 	for n := 1; ; n++ {
 		hook, failed := failing(n)
-		_, err := s.capture(s.streams(hook))
+		s.hook = hook
+		_, err := s.capture()
+		s.hook = nil
 		if err != nil {
 			errs++
 		}
 		for fd, reuse := range map[int]int{a: 1, b: 1} {
-			if v, err := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_REPAIR); err != nil || v != 0 {
-				t.Fatalf("call %d failed: still in repair mode: %d, %v", n, v, err)
-			}
 			if v, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR); err != nil || v != reuse {
 				t.Fatalf("call %d failed: SO_REUSEADDR %d, %v", n, v, err)
 			}
@@ -59,16 +61,16 @@ func TestCaptureFailures(t *testing.T) {
 	if errs < 60 {
 		t.Errorf("only %d calls failed", errs)
 	}
-	if fds := openSockets(t); fds > 3 {
-		t.Errorf("%d sockets are open, 3 should be", fds)
+	if fds := openSockets(t); fds > before {
+		t.Errorf("%d sockets are open, %d should be", fds, before)
 	}
 }
 
 // TestScanOfVanishedDescriptor: a frozen process loses a descriptor only by dying, which must fail the scan.
 func TestScanOfVanishedDescriptor(t *testing.T) {
-	s := newStage(t)
+	s := newPodStage(t)
 	s.own(math.MaxInt32)
-	if _, err := s.capture(s.streams(nil)); !errors.Is(err, os.ErrNotExist) {
+	if _, err := s.capture(); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got %v, want that the descriptor does not exist", err)
 	}
 }
@@ -87,27 +89,30 @@ func openSockets(t testing.TB) (n int) {
 // TestRestoreFailures fails every kernel call of a recovery in turn. Trying
 // again succeeds each time.
 func TestRestoreFailures(t *testing.T) {
-	s := newStage(t)
+	s := newPodStage(t)
 	l := s.listener()
 	a, b := s.pair(l)
 	s.write(a, "in flight ")
 	s.arrives(b, 10)
-	rec, err := s.capture(s.streams(nil))
+	rec, err := s.capture()
 	must(t, err)
+	before := openSockets(t)
 	for n := 1; ; n++ {
 		hook, failed := failing(n)
-		err := s.back(s.streams(hook), rec, uint64(2*n))
+		s.hook, s.patience = hook, 2*time.Second // the other end of a connection may wait for the one that has failed
+		err := s.back(rec, uint64(2*n))
+		s.hook, s.patience = nil, time.Minute
 		if !*failed {
 			must(t, err)
 			break
 		}
-		must(t, s.back(s.streams(nil), rec, uint64(2*n+1)))
+		must(t, s.back(rec, uint64(2*n+1)))
 		s.write(a, "future")
 		s.expect(b, "in flight future")
 		s.write(b, "back")
 		s.expect(a, "back")
 	}
-	if fds := openSockets(t); fds > 3 {
-		t.Errorf("%d sockets are open, 3 should be", fds)
+	if fds := openSockets(t); fds > before {
+		t.Errorf("%d sockets are open, %d should be", fds, before)
 	}
 }

@@ -1,6 +1,7 @@
 package socket
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -9,34 +10,53 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/rs/zerolog"
+
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
 	"github.com/lampause/lampause/process/socket/datagram"
 )
 
-// Hosted is the table of sockets of a pod that has no network namespace. Processes and records know a socket by its
-// virtual addresses, which never change. The kernel knows it by its real ones: that of the present host, and maybe
-// another port. Every connection within the job is promoted from its start. Safe for concurrent use.
+// Hosted is the table of sockets of a pod. Processes and records know a socket by its virtual addresses, which never
+// change. The kernel knows it by its real ones: that of the present host, and maybe another port. Safe for concurrent use.
 type Hosted struct {
-	*promotions // whose mu guards below
-	portTable
-
-	cache *optionCache // see UseHistories
-
-	self    netip.Addr // of the pod
-	buffers hostBuffers
-	streams *Streams
-	finder  kernel.TCPFinder
-	syn     uint32 // what the kernel counts as sent by a client that has only connected
-	guards  *guardSet
-	udp     *datagram.Relay
-
-	host    netip.Addr        // for which self stands
-	dialed  map[flow]*dialing // by the real addresses
-	flows   map[flow]bool     // virtual addresses that connections have, or have had lately
-	sweepAt int               // the size of byCookie
-
+	sys      *kernel.Sys
+	hosts    Hosts
+	cache    *optionCache // see UseHistories
+	self     netip.Addr   // of the pod
+	buffers  hostBuffers
+	streams  *Streams
+	finder   kernel.TCPFinder
+	syn      uint32 // what the kernel counts as sent by a client that has only connected
+	guards   *guardSet
+	udp      *datagram.Relay
 	meetings sync.Map // name -> chan int; see join
+
+	mu sync.Mutex // guards below, and what changes in a jobConn
+	portTable
+	host     netip.Addr // for which self stands
+	byCookie map[uint64]*jobConn
+	dialed   map[flow]*dialing // by the real addresses
+	flows    map[flow]bool     // virtual addresses that connections have, or have had lately
+	sweepAt  int               // the size of byCookie
+	guarding bool
+}
+
+// Hosts makes TCP connections between the pods of a job, through the daemons' ports.
+type Hosts interface {
+	// Join returns the caller's end of a new connection with the pod that has the address and asks for
+	// the same name. The connection is empty, and only that pod can have its other end.
+	Join(ctx context.Context, pod netip.Addr, name string) (fd int, err error)
+}
+
+// PodConfig describes a pod to NewHosted.
+type PodConfig struct {
+	Sys       *kernel.Sys
+	Self      netip.Addr
+	Hosts     Hosts
+	Processes func() []int       // lists those of the pod
+	Guarded   func(pid int) bool // only the connections of these processes get guards
+	Log       zerolog.Logger
 }
 
 // dialing is a connection that this pod has begun.
@@ -51,46 +71,38 @@ type Caller struct {
 	From, To netip.AddrPort // virtual
 }
 
-// OnHost returns Streams for a pod with the address self, in the network of its host, and their table. processes lists
-// the pod's processes; only the connections of those that guarded accepts get guards. At must follow.
+// NewHosted returns the table of a pod's sockets. At must follow.
 //
 // Expected errors: kernel errors.
-func (s *Streams) OnHost(self netip.Addr, hosts Hosts, processes func() []int, guarded func(pid int) bool) (*Streams, *Hosted, error) {
-	o, err := s.Over(hosts, guarded)
+func NewHosted(cfg PodConfig) (h *Hosted, err error) {
+	sys := cfg.Sys
+	h = &Hosted{
+		sys: sys, hosts: cfg.Hosts, streams: newStreams(sys, cfg.Log), self: cfg.Self, sweepAt: sweepLeast,
+		guards:    &guardSet{processes: cfg.Processes, wanted: cfg.Guarded, store: fdstore.New(sys)},
+		portTable: newPortTable(cfg.Self), udp: datagram.New(sys, cfg.Self),
+		byCookie: map[uint64]*jobConn{}, dialed: map[flow]*dialing{}, flows: map[flow]bool{},
+	}
+	if h.buffers, err = readHostBuffers(sys); err != nil {
+		return nil, fmt.Errorf("stream: limits of buffers: %w", err)
+	}
+	client, server, err := loopbackPair(sys, 0)
 	if err != nil {
-		return nil, nil, err
+		return nil, fmt.Errorf("stream: try a connection: %w", err)
 	}
-	h := &Hosted{
-		promotions: o.promoted, streams: o, self: self, sweepAt: sweepLeast,
-		guards:    &guardSet{processes: processes, wanted: guarded, store: fdstore.New(s.sys)},
-		portTable: newPortTable(self),
-		dialed:    map[flow]*dialing{}, flows: map[flow]bool{}, udp: datagram.New(s.sys, self),
-	}
-	if h.buffers, err = readHostBuffers(s.sys); err != nil {
-		return nil, nil, fmt.Errorf("stream: limits of buffers: %w", err)
-	}
-	client, server, err := loopbackPair(s.sys, 0)
-	if err != nil {
-		return nil, nil, fmt.Errorf("stream: try a connection: %w", err)
-	}
-	h.syn, err = written(s.sys, client)
-	h.hosted = h
-	return o, h, errors.Join(err, s.sys.Close(client), s.sys.Close(server))
+	h.syn, err = written(sys, client)
+	h.streams.hosted = h
+	return h, errors.Join(err, sys.Close(client), sys.Close(server))
 }
 
-// onHost returns nil for a pod with a network of its own.
-func (t *promotions) onHost() *Hosted {
-	if t == nil {
-		return nil
-	}
-	return t.hosted
-}
+// Streams returns what captures and restores the pod's connections.
+func (h *Hosted) Streams() *Streams { return h.streams }
 
 // At sets the address of the host.
 func (h *Hosted) At(host netip.Addr) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.host = host
+	h.udp.At(host)
 }
 
 // Dial begins a connection to the real address of a listener of the job, whose virtual address is to. guarded says whether
@@ -187,9 +199,9 @@ func (h *Hosted) Accepted(fd int, from, to netip.AddrPort, c Caller, guarded boo
 // sweepLeast is the number of connections from which those that have ended are forgotten between checkpoints.
 const sweepLeast = 4096
 
-func (h *Hosted) add(cookie uint64, p *promotion) {
+func (h *Hosted) add(cookie uint64, p *jobConn) {
 	if len(h.byCookie) >= h.sweepAt {
-		maps.DeleteFunc(h.byCookie, func(cookie uint64, p *promotion) bool {
+		maps.DeleteFunc(h.byCookie, func(cookie uint64, p *jobConn) bool {
 			found, err := h.lookUp(p.actual)
 			return errors.Is(err, unix.ENOENT) || err == nil && (found.Cookie != cookie || found.Ino == 0)
 		})
@@ -208,11 +220,40 @@ func (h *Hosted) prune() {
 	h.sweepAt = sweepLeast + 2*len(h.byCookie)
 }
 
-// follow forgets the sockets that no frozen process has. h may be nil. Precondition: mu is held.
-func (h *Hosted) follow(set *Set) {
+// find returns nil for a socket that is not connected within the job. h may be nil.
+func (h *Hosted) find(cookie uint64) *jobConn {
 	if h == nil {
-		return
+		return nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.byCookie[cookie]
+}
+
+// follow guards the connections of the frozen processes, and forgets the sockets that none of them has.
+func (h *Hosted) follow(set *Set) (err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	wanted := map[int]bool{} // by process
+	for _, s := range set.slots {
+		c := h.byCookie[s.Cookie]
+		if !h.guarding || c == nil || h.guards.has(c.guardKey) {
+			continue
+		}
+		if _, known := wanted[s.PID]; !known {
+			wanted[s.PID] = h.guards.wanted(s.PID)
+		}
+		if wanted[s.PID] {
+			err = errors.Join(err, h.guard(c, set.byCookie[s.Cookie].fd()), set.files.Trim())
+		}
+	}
+	for cookie, c := range h.byCookie {
+		if set.byCookie[cookie] == nil && !c.queued {
+			h.guards.noteMissing(c.guardKey)
+			delete(h.byCookie, cookie)
+		}
 	}
 	h.prune()
 	h.keepPorts(func(p *port) bool { return set.byCookie[p.cookie] != nil })
+	return err
 }

@@ -2,6 +2,7 @@ package socket
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -10,7 +11,6 @@ import (
 	"os"
 	"testing"
 
-	"github.com/rs/zerolog"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -33,8 +33,11 @@ func newHostedPod(t *testing.T) *hostedPod {
 	if formattest.Must(t, err); lo.Attrs().Flags&net.FlagUp == 0 { // that of the lab
 		formattest.Must(t, netlink.LinkSetUp(lo))
 	}
-	p.streams, p.Hosted, err = New(kernel.New(nil), -1, zerolog.Nop()).OnHost(netip.MustParseAddr("192.0.2.1"), nil, func() []int { return nil }, func(int) bool { return false })
+	p.Hosted, err = NewHosted(PodConfig{
+		Sys: kernel.New(nil), Self: netip.MustParseAddr("192.0.2.1"), Processes: func() []int { return nil }, Guarded: func(int) bool { return false },
+	})
 	formattest.Must(t, err)
+	p.streams = p.Streams()
 	p.At(netip.MustParseAddr("127.0.0.1"))
 	p.streams.listFDs = func(int) ([]int, error) { return p.fds, nil }
 	return p
@@ -65,23 +68,37 @@ func (p *hostedPod) dial(to netip.AddrPort) int {
 }
 
 func (p *hostedPod) accept(listener int) int {
+	return p.keep(acceptFromJob(p.t, p.Hosted, listener), nil)
+}
+
+func acceptFromJob(t testing.TB, h *Hosted, listener int) int {
 	fd, sa, err := unix.Accept4(listener, unix.SOCK_CLOEXEC)
+	must(t, err)
 	from, _ := kernel.AddrPort(sa)
-	to, _ := kernel.AddrOf(p.sys.SockName(p.keep(fd, err)))
-	caller, ok := p.Vouch(from, to)
+	to, _ := kernel.AddrOf(h.sys.SockName(fd))
+	caller, ok := h.Vouch(from, to)
 	if !ok {
-		p.t.Fatalf("the pod does not know its connection from %v", from)
+		t.Fatalf("the pod does not know its connection from %v", from)
 	}
-	formattest.Must(p.t, p.Accepted(fd, from, to, caller, false))
+	must(t, h.Accepted(fd, from, to, caller, false))
 	return fd
 }
 
 func (p *hostedPod) checkpoint(name string) (*Record, error) {
-	ctx := p.t.Context()
-	set, err := p.streams.Scan(ctx, []Process{{PID: os.Getpid()}})
-	formattest.Must(p.t, err)
+	return checkpointPod(p.t.Context(), p.Hosted, name, p.fds)
+}
+
+// checkpointPod captures the sockets of this process, which has them at fds.
+func checkpointPod(ctx context.Context, h *Hosted, name string, fds []int) (*Record, error) {
+	set, err := h.Streams().Scan(ctx, []Process{{PID: os.Getpid()}})
+	if err != nil {
+		return nil, err
+	}
 	defer set.Close() //nolint:errcheck // the test is over
-	if err := errors.Join(set.Refusal(), set.CaptureSend(ctx), set.CaptureRecv(ctx)); err != nil {
+	if err := set.Refusal(); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(set.CaptureSend(ctx), set.CaptureRecv(ctx)); err != nil {
 		return nil, err
 	}
 	peers, err := Pair(map[job.PodIndex][]Mark{0: set.Marks()})
@@ -89,8 +106,17 @@ func (p *hostedPod) checkpoint(name string) (*Record, error) {
 		return nil, err
 	}
 	rec, err := set.Record()
-	formattest.Must(p.t, err)
-	_, err = set.Settle(ctx, rec, peers[0], Settling{Name: name, Replace: p.replace})
+	if err != nil {
+		return nil, err
+	}
+	err = set.Settle(ctx, rec, peers[0], Settling{Name: name, Replace: func(_ context.Context, sockets map[uint64]int) (err error) {
+		for _, fd := range fds {
+			if cookie, _ := h.sys.SockCookie(fd); sockets[cookie] > 0 {
+				err = errors.Join(err, unix.Dup3(sockets[cookie], fd, unix.O_CLOEXEC))
+			}
+		}
+		return err
+	}})
 	return rec, errors.Join(err, rec.Trim(peers[0]))
 }
 

@@ -16,12 +16,12 @@ func (t *portTable) UseNames(names netnames.Table) { t.names = names }
 // AbstractNames returns those of the pod's unix sockets.
 func (t *portTable) AbstractNames() *netnames.Abstract { return t.abstract }
 
-// AbstractNames returns nil unless the pod is in the network of its host. s may be nil.
+// AbstractNames returns nil for a tree. s may be nil.
 func (s *Streams) AbstractNames() *netnames.Abstract {
-	if s == nil || s.promoted.onHost() == nil {
+	if s == nil || s.hosted == nil {
 		return nil
 	}
-	return s.promoted.hosted.abstract
+	return s.hosted.abstract
 }
 
 // source returns the virtual address of a client that has the real address local, and connects to a virtual one.

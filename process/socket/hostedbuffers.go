@@ -10,13 +10,17 @@ import (
 	"github.com/lampause/lampause/process/socket/sockopt"
 )
 
-// hostBuffers are the limits of a host's send buffers. The connections of a Hosted pod have the buffers that the kernel or
+// firstWindow is about the window in bytes with which a connection starts.
+const firstWindow = 64 << 10
+
+// hostBuffers are the limits of a host's buffers. The connections of a Hosted pod have the buffers that the kernel or
 // the program gives them. Only TCP_NOTSENT_LOWAT keeps a quarter of the largest send buffer free, as bytes may take more
 // room when they are written again.
 type hostBuffers struct {
-	sys      *kernel.Sys
-	sendMost int            // that SO_SNDBUF gives
-	ours     map[string]int // promotion.ours of all connections; never changed
+	sys         *kernel.Sys
+	sendMost    int            // that SO_SNDBUF gives
+	receiveMost int            // that SO_RCVBUF gives
+	ours        map[string]int // jobConn.ours of all connections; never changed
 }
 
 func readHostBuffers(sys *kernel.Sys) (hostBuffers, error) {
@@ -24,12 +28,13 @@ func readHostBuffers(sys *kernel.Sys) (hostBuffers, error) {
 	if err != nil { // a container may hide it
 		tuned = 4 << 20
 	}
-	most, err := permitted(sys, -1, unix.AF_INET, unix.SO_SNDBUF, maxQueue)
-	return hostBuffers{sys: sys, sendMost: most, ours: map[string]int{optNotSent: tuned / 4 * 3}}, err
+	send, err := permitted(sys, unix.SO_SNDBUF, maxQueue)
+	receive, receiveErr := permitted(sys, unix.SO_RCVBUF, maxQueue)
+	return hostBuffers{sys: sys, sendMost: send, receiveMost: receive, ours: map[string]int{optNotSent: tuned / 4 * 3}}, errors.Join(err, receiveErr)
 }
 
 // limitUnsent sets TCP_NOTSENT_LOWAT, unless the program has set it to lowat.
-func (b hostBuffers) limitUnsent(fd int, p *promotion, lowat int) error {
+func (b hostBuffers) limitUnsent(fd int, p *jobConn, lowat int) error {
 	if lowat != 0 && lowat != b.ours[optNotSent] { // ours stays after a failed connect
 		return nil
 	}
@@ -37,18 +42,18 @@ func (b hostBuffers) limitUnsent(fd int, p *promotion, lowat int) error {
 	return b.sys.SetSockInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, b.ours[optNotSent])
 }
 
-// newPromotion returns the state of a connection of a Hosted pod that has the names of was.
-func newPromotion(was image.TCPEnd, virtual flow) *promotion {
+// newJobConn returns the state of a connection that has the names of was.
+func newJobConn(was image.TCPEnd, virtual flow) *jobConn {
 	was.Send, was.Recv, was.SocketOptions = nil, nil, image.SocketOptions{}
-	return &promotion{was: was, local: virtual.local, remote: virtual.remote, place: -1, guard: -1}
+	return &jobConn{was: was, local: virtual.local, remote: virtual.remote}
 }
 
 // enter records a new connection.
-func (h *Hosted) enter(fd int, virtual, actual flow, sent uint32) (*promotion, error) {
+func (h *Hosted) enter(fd int, virtual, actual flow, sent uint32) (*jobConn, error) {
 	family, err := h.sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN)
 	lowat, lowatErr := h.sys.SockInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT)
 	cookie, cookieErr := h.sys.SockCookie(fd)
-	p := newPromotion(h.nameEnd(virtual))
+	p := newJobConn(h.nameEnd(virtual))
 	p.was.Family, p.actual, p.sent = family, actual, sent
 	if err := errors.Join(err, lowatErr, cookieErr, h.buffers.limitUnsent(fd, p, lowat)); err != nil {
 		return nil, err
@@ -59,7 +64,7 @@ func (h *Hosted) enter(fd int, virtual, actual flow, sent uint32) (*promotion, e
 
 // configure gives a connected socket the flags and options of a recorded end, and returns its cookie. known is nil unless
 // the socket is new.
-func (b hostBuffers) configure(fd int, p *promotion, want End, known *sockopt.Known) (uint64, error) {
+func (b hostBuffers) configure(fd int, p *jobConn, want End, known *sockopt.Known) (uint64, error) {
 	o, values := options(b.sys, fd, unix.AF_INET, stateEstablished), want.TCP.Options
 	o.Known, o.New = known, known != nil
 	err := errors.Join(b.sys.SetFileFlags(fd, want.Flags), o.Write(want.TCP.SocketOptions), o.Finish(want.TCP.SocketOptions),
@@ -110,10 +115,10 @@ func coverWindow(sys *kernel.Sys, fd, most int) error {
 // admitLastBytes makes room at an end whose peer the last checkpoint has not found. A socket that was closed is in no record,
 // so all that it has sent must arrive.
 func (e *end) admitLastBytes() error {
-	if e.promoted == nil || !e.promoted.unpaired.Swap(false) {
+	if e.conn == nil || !e.conn.unpaired.Swap(false) {
 		return nil
 	}
-	if r := e.promoted.relay; r != nil {
+	if r := e.conn.relay; r != nil {
 		r.admit(maxQueue)
 	}
 	unread, err := e.sys.SockIoctl(e.fd(), unix.SIOCINQ)

@@ -108,9 +108,9 @@ func (h *Hosted) IsPlain(fd int) bool {
 	return p != nil && p.actual == flow{p.local, p.remote} && p.was.LocalAlias == "" && p.was.RemoteAlias == ""
 }
 
-// rename gives an end that is not promoted its virtual address. h may be nil.
+// rename gives an end that is not connected within the job its virtual address. h may be nil.
 func (h *Hosted) rename(e *end) {
-	if h == nil || e.promoted != nil {
+	if h == nil || e.conn != nil {
 		return
 	}
 	h.mu.Lock()

@@ -18,9 +18,10 @@ import (
 // restoreHosted puts the sockets of a Hosted pod back. Live listeners stay. Every connection is made anew, together with
 // the pod at its other end, and gets its bytes in flight written again. So nothing of an older one can reach it.
 func (r *Restored) restoreHosted(ctx context.Context, h *Hosted, gen uint64) error {
+	h.udp.Restart(gen)
 	kept := map[*end]bool{}
 	for _, e := range r.rec.Ends {
-		k, err := r.add(e, gen)
+		k, err := r.add(e)
 		if err != nil {
 			return err
 		}
@@ -29,7 +30,7 @@ func (r *Restored) restoreHosted(ctx context.Context, h *Hosted, gen uint64) err
 			kept[l] = true
 		}
 	}
-	if err := errors.Join(h.giveUp(), r.live.cut(ctx, kept)); err != nil {
+	if err := errors.Join(h.guards.dropAll(), r.live.cut(ctx, kept)); err != nil {
 		return err
 	}
 	h.mu.Lock()
@@ -57,8 +58,8 @@ func (r *Restored) restoreHosted(ctx context.Context, h *Hosted, gen uint64) err
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.sweepAt += 2 * len(r.sockets)
-	for _, k := range where(r.sockets, func(k *socket) bool { return k.promoted != nil }) {
-		h.add(k.cookie, k.promoted)
+	for _, k := range where(r.sockets, func(k *socket) bool { return k.conn != nil }) {
+		h.add(k.cookie, k.conn)
 	}
 	return err
 }
@@ -84,8 +85,8 @@ func (k *socket) withStandIn(ctx context.Context, h *Hosted) error {
 	}
 	want := *k.want
 	want.Remote, want.PeerGone, want.Settings = k.remote.String(), true, nil
-	p := newPromotion(want, flow{k.local, k.remote})
-	k.file, k.promoted, p.sent = k.files.Keep(fd), p, h.syn
+	p := newJobConn(want, flow{k.local, k.remote})
+	k.file, k.conn, p.sent = k.files.Keep(fd), p, h.syn
 	delivered, err := k.deliverUnread(ctx, other)
 	if err == nil {
 		p.actual, err = addressesOf(k.sys, fd)
@@ -128,7 +129,7 @@ func (k *socket) deliverUnread(ctx context.Context, other int) (bool, error) {
 func (r *Restored) reconnect(ctx context.Context, h *Hosted, sockets []*socket, name string) error {
 	talks := map[side]*talk{}
 	for _, k := range sockets {
-		e := &end{sys: k.sys, flags: k.flags, local: k.local, remote: k.remote, tcp: *k.want, promoted: newPromotion(*k.want, flow{k.local, k.remote})}
+		e := &end{sys: k.sys, flags: k.flags, local: k.local, remote: k.remote, tcp: *k.want, conn: newJobConn(*k.want, flow{k.local, k.remote})}
 		m := &move{end: e, recorded: k.want, restores: k}
 		with := m.introduce(h)
 		if talks[with] == nil {
@@ -174,7 +175,12 @@ func (t *talk) restore(ctx context.Context, h *Hosted, known *sockopt.Known) err
 		err = t.withBatch(ctx, ctx, batch, func() error {
 			ctx, cancel := progress.WithTimeout(ctx, agreed)
 			defer cancel()
-			if err := connect(ctx, batch, host); err != nil {
+			err := connect(ctx, batch, host)
+			if errors.Is(err, ErrBlocked) {
+				connect = t.joinBatch
+				err = connect(ctx, batch, host)
+			}
+			if err != nil {
 				return err
 			}
 			if err := t.restoreBytes(ctx, batch); err != nil {
@@ -222,10 +228,12 @@ func (x *transfer) finishRestore(h *Hosted, known *sockopt.Known) (err error) {
 	k := x.restores
 	if r := x.replacement; r != nil {
 		err = x.file.Close() // the relay has a duplicate
-		x.file, k.promoted, k.cookie = r.file, r.promotion, r.cookie
+		x.file, k.conn, k.cookie = r.file, r.jobConn, r.cookie
 	} else {
-		k.promoted = x.promoted
-		k.cookie, err = h.buffers.configure(x.fd(), k.promoted, End{Flags: k.flags, TCP: k.want}, known)
+		if k.conn = x.conn; x.joined {
+			known = nil
+		}
+		k.cookie, err = h.buffers.configure(x.fd(), k.conn, End{Flags: k.flags, TCP: x.recorded}, known)
 	}
 	k.file = x.file
 	progress.Made()
@@ -235,11 +243,11 @@ func (x *transfer) finishRestore(h *Hosted, known *sockopt.Known) (err error) {
 // releaseHosted ends the streams that had ended, and takes the guards.
 func (r *Restored) releaseHosted(ctx context.Context, h *Hosted) error {
 	return each(ctx, r.live.files, r.sockets, grain, func(k *socket) error {
-		if k.promoted == nil {
+		if k.conn == nil {
 			return k.named("finish", k.finishTree())
 		}
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		return k.named("finish", errors.Join(k.end(k.want.Closed, k.shutRead), h.guard(k.promoted, k.fd())))
+		return k.named("finish", errors.Join(k.end(k.want.Closed, k.shutRead), h.guard(k.conn, k.fd())))
 	})
 }

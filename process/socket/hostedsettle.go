@@ -13,16 +13,23 @@ import (
 	"github.com/lampause/lampause/internal/base/progress"
 )
 
-// settleHosted is Settle for a Hosted pod. all has the connections with bytes that have not reached their receivers.
-func (set *Set) settleHosted(ctx context.Context, rec *Record, all map[side][]*move, how Settling) error {
-	h := set.streams.promoted.hosted
+// Settle does the work that needs the other pods: it completes rec with the bytes that have not reached their receivers.
+// peers are the marks of the other ends. Pods that have no such bytes between them exchange no messages.
+//
+// Precondition: rec is the Record of set, and not trimmed; the processes are still frozen.
+// Expected errors: *Refusal, when rec is not complete and everything is as it was; ErrTorn.
+func (set *Set) Settle(ctx context.Context, rec *Record, peers []Mark, how Settling) error {
+	h := set.streams.hosted
+	if h == nil {
+		return nil
+	}
 	bound, cancel := outlast(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex // guards transfers and failed
 	var transfers []*transfer
 	var failed error
-	for with, moves := range all {
+	for with, moves := range set.listMoves(rec, peers) {
 		wg.Go(func() {
 			t := &talk{set: set, pod: with.pod, name: how.Name, moves: moves, leads: with.leads(h)}
 			batches, err := t.captureInFlight(ctx, bound)
@@ -99,7 +106,7 @@ func (t *talk) findLateSender(ctx context.Context, batch []*transfer) (late *tra
 	theirs, err := exchangeList(ctx, t, mine)
 	for i := 0; err == nil && i < len(batch); i++ {
 		if theirs[i] > 0 {
-			err = coverWindow(batch[i].sys, batch[i].fd(), t.set.streams.promoted.receiveMost)
+			err = coverWindow(batch[i].sys, batch[i].fd(), t.set.streams.hosted.buffers.receiveMost)
 		}
 		if max(mine[i], theirs[i]) > backoffMost {
 			late = batch[i]
@@ -173,7 +180,7 @@ func (x *transfer) peekAwaited() ([]byte, error) {
 func (set *Set) stopEmptyRelays(rec *Record, busy []*transfer) (direct []*transfer, _ error) {
 	relayed := map[uint64]*end{}
 	for _, e := range set.ends {
-		if e.promoted != nil && e.promoted.relay != nil && !e.pinned {
+		if e.conn != nil && e.conn.relay != nil && !e.pinned {
 			relayed[e.tcp.Cookie] = e
 		}
 	}
@@ -185,10 +192,10 @@ func (set *Set) stopEmptyRelays(rec *Record, busy []*transfer) (direct []*transf
 		if e == nil {
 			continue
 		}
-		r := e.promoted.relay
+		r := e.conn.relay
 		if fd := r.stopIfEmpty(e); fd >= 0 {
 			x := &transfer{move: &move{end: e}, files: set.files}
-			if err := x.prepareReplacement(set.streams.promoted.hosted, fd, recorded.TCP); err != nil {
+			if err := x.prepareReplacement(set.streams.hosted, fd, recorded.TCP); err != nil {
 				return nil, e.named("end the relay of", err)
 			}
 			x.replacement.sent, x.replacement.received = r.direct.sent, r.direct.received
@@ -203,22 +210,22 @@ func (set *Set) installReplacements(ctx context.Context, transfers []*transfer, 
 	if transfers = where(transfers, func(x *transfer) bool { return x.replacement != nil }); len(transfers) == 0 {
 		return nil
 	}
-	h, sockets := set.streams.promoted.hosted, map[uint64]int{}
+	h, sockets := set.streams.hosted, map[uint64]int{}
 	if err := set.streams.queues.replace(transfers); err != nil {
 		return err
 	}
-	h.mu.Lock() // as in replace
+	h.mu.Lock() // or Closed would see guards that no process has yet
 	defer h.mu.Unlock()
 	for _, x := range transfers {
 		r := x.replacement
-		sockets[x.tcp.Cookie], r.slots = r.fd(), x.promoted.slots
-		if h.isGuarded(x.promoted) {
-			if err := errors.Join(h.guards.drop([]uint64{x.promoted.guardKey}), h.guard(r.promotion, r.fd())); err != nil {
+		sockets[x.tcp.Cookie] = r.fd()
+		if h.guards.has(x.conn.guardKey) {
+			if err := errors.Join(h.guards.drop([]uint64{x.conn.guardKey}), h.guard(r.jobConn, r.fd())); err != nil {
 				return err
 			}
 		}
 		delete(h.byCookie, x.tcp.Cookie)
-		h.add(r.cookie, r.promotion)
+		h.add(r.cookie, r.jobConn)
 	}
 	return how.Replace(ctx, sockets)
 }
@@ -228,20 +235,20 @@ func (q *Queues) replace(transfers []*transfer) error {
 	if q == nil {
 		return nil
 	}
-	byOld := map[*promotion]*replacement{}
+	byOld := map[*jobConn]*replacement{}
 	for _, x := range transfers {
-		byOld[x.promoted] = x.replacement
+		byOld[x.conn] = x.replacement
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, waiting := range q.byListener {
-		for _, c := range where(waiting, func(c *Queued) bool { return byOld[c.promoted] != nil }) {
-			r := byOld[c.promoted]
+		for _, c := range where(waiting, func(c *Queued) bool { return byOld[c.conn] != nil }) {
+			r := byOld[c.conn]
 			file, err := q.files.Make(unix.FcntlInt(uintptr(r.fd()), unix.F_DUPFD_CLOEXEC, 0)) //nolint:gosec // a descriptor
 			if err = errors.Join(err, c.file.Close()); err != nil {
 				return err
 			}
-			c.file, c.promoted, r.queued = file, r.promotion, true
+			c.file, c.conn, r.queued = file, r.jobConn, true
 		}
 	}
 	return q.files.Trim()

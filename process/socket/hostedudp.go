@@ -5,12 +5,12 @@ import "github.com/lampause/lampause/process/socket/datagram"
 // Datagrams returns the relay of the pod's UDP sockets.
 func (h *Hosted) Datagrams() *datagram.Relay { return h.udp }
 
-// Datagrams returns nil unless the pod is in the network of its host. s may be nil.
+// Datagrams returns nil for a tree. s may be nil.
 func (s *Streams) Datagrams() *datagram.Relay {
-	if s == nil || s.promoted.onHost() == nil {
+	if s == nil || s.hosted == nil {
 		return nil
 	}
-	return s.promoted.hosted.udp
+	return s.hosted.udp
 }
 
 // Datagrams is that of the Streams. r may be nil.

@@ -7,18 +7,13 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"syscall"
 	"testing"
 
-	"github.com/rs/zerolog"
 	"github.com/vishvananda/netlink"
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
-
-	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/test/progtest"
 )
 
 // labEnv marks the process that runs inside namespaces of its own.
@@ -135,12 +130,7 @@ func newNS(t testing.TB) *netns {
 		t.Fatalf("new network namespace: %v", err)
 	}
 	ns := &netns{file: f}
-	t.Cleanup(func() {
-		if err := New(nil, int(f.Fd()), zerolog.Nop()).Forget(); err != nil {
-			t.Errorf("connections of the lab: %v", err)
-		}
-		_ = f.Close()
-	})
+	t.Cleanup(func() { _ = f.Close() })
 	ns.inside(t, func() error { return setUp("lo") })
 	return ns
 }
@@ -234,36 +224,4 @@ func (ns *netns) neighbour(t testing.TB, ip, mac string) {
 		}
 		return netlink.NeighSet(&netlink.Neigh{LinkIndex: l.Attrs().Index, State: netlink.NUD_PERMANENT, IP: net.ParseIP(ip), HardwareAddr: hw})
 	})
-}
-
-// cut takes the pod off the network, as the loss of its node does.
-func (ns *netns) cut(t testing.TB) {
-	t.Helper()
-	ns.inside(t, func() error {
-		l, err := netlink.LinkByName("eth0")
-		if err != nil {
-			return err
-		}
-		return netlink.LinkDel(l)
-	})
-}
-
-// streams returns the package under test for the pod.
-func (ns *netns) streams(t testing.TB, hook kernel.Hook) *Streams {
-	return New(kernel.New(hook), int(ns.file.Fd()), zerolog.New(zerolog.NewTestWriter(t)).Level(zerolog.InfoLevel))
-}
-
-// twoPods is the usual stage.
-func twoPods(t testing.TB) (h *hub, a, b *netns) {
-	h = newHub(t)
-	a, b = h.pod(t, "10.9.0.1", "02:00:00:00:00:01"), h.pod(t, "10.9.0.2", "02:00:00:00:00:02")
-	a.neighbour(t, b.ip, "02:00:00:00:00:02")
-	b.neighbour(t, a.ip, "02:00:00:00:00:01")
-	return h, a, b
-}
-
-// buildC compiles a program of testdata, or skips.
-func buildC(t testing.TB, name string, args ...string) string {
-	t.Helper()
-	return progtest.Build(t, filepath.Join("testdata", name+".c"), append([]string{"-O2", "-Wall"}, args...)...)
 }

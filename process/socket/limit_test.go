@@ -1,6 +1,7 @@
 package socket
 
 import (
+	"slices"
 	"strconv"
 	"testing"
 
@@ -11,7 +12,7 @@ import (
 // stage are above our limit.
 func TestMoreSocketsThanOurLimit(t *testing.T) {
 	const limit, pairs = 128, 100
-	s := newStage(t)
+	s := newPodStage(t)
 	l := s.listener()
 	above := func(fd int) int {
 		high, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, limit)
@@ -19,12 +20,13 @@ func TestMoreSocketsThanOurLimit(t *testing.T) {
 		s.close(fd)
 		return s.own(high)
 	}
-	var from, to []int
+	var to []int
 	for i := range pairs {
 		a, b := s.pair(l)
 		must(t, unix.SetsockoptInt(b, unix.IPPROTO_TCP, unix.TCP_KEEPCNT, 1+i%3))
 		s.write(a, "epoch "+strconv.Itoa(i))
-		from, to = append(from, above(a)), append(to, above(b))
+		above(a)
+		to = append(to, above(b))
 	}
 	var was unix.Rlimit
 	must(t, unix.Getrlimit(unix.RLIMIT_NOFILE, &was))
@@ -37,31 +39,19 @@ func TestMoreSocketsThanOurLimit(t *testing.T) {
 		}
 	}
 
-	st := s.streams(nil)
-	rec, err := s.capture(st)
+	rec, err := s.capture()
 	must(t, err)
-	for i := range pairs {
-		s.write(from[i], "later")
-		must(t, unix.SetsockoptInt(to[i], unix.IPPROTO_TCP, unix.TCP_KEEPCNT, 9))
-	}
-	must(t, s.back(st, rec, 1))
-	cookies := make([]uint64, pairs)
-	for i, fd := range to {
-		asAtEpoch(i, fd)
-		cookies[i], err = s.sys.SockCookie(fd)
-		must(t, err)
-	}
-
 	for fd := range s.open {
 		must(t, s.sys.SetSockLinger(fd, true, 0))
 		s.close(fd)
 	}
-	r, err := st.Restore(testCtx(t), rec, nil, 2)
+	r, err := s.hosted.Streams().Restore(testCtx(t), rec, nil, 2)
 	must(t, err)
 	defer func() { must(t, r.Close()) }()
 	must(t, r.Release(testCtx(t)))
-	for i, cookie := range cookies {
-		asAtEpoch(i, r.File(cookie).FD())
+	for i, fd := range to {
+		slot := rec.Slots[slices.IndexFunc(rec.Slots, func(k Slot) bool { return k.FD == fd })]
+		asAtEpoch(i, r.File(slot.Cookie).FD())
 		must(t, r.live.files.Trim())
 	}
 }

@@ -19,22 +19,12 @@ type Flow struct {
 type Mark struct {
 	Flow
 	Rank     job.Rank `json:"rank"`
-	Cookie   uint64   `json:"cookie"` // SO_COOKIE: identity of the live socket
-	State    uint8    `json:"state"`  // TCP_ESTABLISHED, ... of linux/tcp_states.h
+	State    uint8    `json:"state"` // TCP_ESTABLISHED, ... of linux/tcp_states.h
 	WriteSeq uint32   `json:"write_seq"`
 	RcvNxt   uint32   `json:"rcv_nxt"`
-	SendLen  int      `json:"send_len"` // bytes in the send queue: [WriteSeq-SendLen, WriteSeq)
 	RecvLen  int      `json:"recv_len"` // unread bytes: [RcvNxt-RecvLen, RcvNxt)
 
-	// Promoted means that the connection is on the hosts' network, where its send queue cannot be copied.
-	Promoted bool `json:"promoted,omitempty"`
-	// Room is the largest send buffer that the end has, or would have, on the hosts' network; 0 for an
-	// end that stays in the network of the pods.
-	Room int `json:"room,omitempty"`
-	// Hosted means that a restore, too, has to put the bytes in flight into a connection of the hosts.
-	Hosted bool `json:"hosted,omitempty"`
-
-	unpaired *atomic.Bool // in the Hosted pod that has the end: set by Pair if the peer is missing
+	unpaired *atomic.Bool // in the pod that has the end: set by Pair if the peer is missing
 }
 
 // EncodeMarks returns the gob of marks, for another pod. The ranks stand while it passes four programs, each of which

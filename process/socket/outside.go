@@ -14,43 +14,32 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Within returns Streams for a job whose pods have the addresses of a prefix, and may have
-// connections to other addresses. The other end of such a connection cannot go back to an epoch. So
-// a checkpoint leaves the connection alone, and a recovery resets it: the program sees ECONNRESET,
-// as after a network failure, which it can handle. If the other end had ended its stream by the
-// epoch, its last bytes and the end of the stream are restored.
-func (s *Streams) Within(pods netip.Prefix) *Streams {
-	w := *s
-	w.job = pods
-	return &w
-}
-
-// Resetting is Within for the Streams of a tree, whose job is the tree itself.
+// Resetting returns Streams for a tree that may have connections to other processes, as every pod may. The other end of
+// such a connection cannot go back to an epoch. So a checkpoint leaves the connection alone, and a recovery resets it: the
+// program sees ECONNRESET, as after a network failure. If the other end had ended its stream by the epoch, its last bytes
+// and the end of the stream are restored.
 func (s *Streams) Resetting() *Streams {
 	w := *s
 	w.resets = true
 	return &w
 }
 
-// Outside reports whether an address is outside of the job: for pods, whose network and way out are both
-// IPv4, one that is not theirs; for a tree, that of another machine. It returns false for Streams that
-// come neither from Within nor from Resetting, including nil.
+// Outside reports whether an address is that of another machine. It returns false for nil, and for a tree without Resetting.
 func (s *Streams) Outside(a netip.Addr) bool {
-	if a = a.Unmap(); s != nil && (s.resets || s.promoted.onHost() != nil) {
-		here, err := s.sys.HasAddress(a)
-		return err == nil && !here
+	if s == nil || s.local && !s.resets {
+		return false
 	}
-	return s != nil && s.job.IsValid() && a.Is4() && !a.IsLoopback() && !s.job.Contains(a)
+	here, err := s.sys.HasAddress(a.Unmap())
+	return err == nil && !here
 }
 
 // part finds out whether a connection of a pod leads to the outside. For trees, see Set.join.
 func (s *Streams) part(e *end) error {
-	hosted := s.promoted.onHost() != nil && (e.connected() || e.tcp.State == stateSynSent) // all others are promoted
-	if !s.job.IsValid() && !hosted || e.promoted != nil {
+	if s.local || e.conn != nil || !e.connected() && e.tcp.State != stateSynSent {
 		return nil
 	}
 	remote, err := e.peerName()
-	if err != nil || !hosted && !s.Outside(remote.Addr()) {
+	if err != nil {
 		return err
 	}
 	return e.leadsOutside(remote)
@@ -95,26 +84,6 @@ func (e *end) leadsOutside(remote netip.AddrPort) error {
 	return nil
 }
 
-// Leaving reports whether bytes that processes sent before they ended are still in flight to the
-// outside. It checks the connections of the whole pod.
-//
-// Expected errors: those of kernel.Sys.TCPPeers.
-func (s *Streams) Leaving() (bool, error) {
-	if s.promoted.onHost() != nil { // the host delivers them
-		return false, nil
-	}
-	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
-		all, err := s.sys.TCPPeers(s.netns, family, stateFinWait1, stateFinWait2, stateClosing, stateLastAck)
-		if err != nil {
-			return false, err
-		}
-		if slices.ContainsFunc(all, func(p kernel.TCPPeer) bool { return s.Outside(p.Remote.Addr()) }) {
-			return true, nil
-		}
-	}
-	return false, nil
-}
-
 // outside lists the connections to the outside that a recovery resets, in order.
 func (set *Set) outside() []job.Outside {
 	var out []job.Outside
@@ -140,24 +109,6 @@ func (set *Set) KeepOutside(rec *Record) *Record {
 	rest := *rec
 	rest.Ends = slices.DeleteFunc(slices.Clone(rec.Ends), func(e End) bool { return kept[e.TCP.Cookie] })
 	return &rest
-}
-
-// resetOutside ends a live connection to the outside so that the other end notices.
-func (e *end) resetOutside() error {
-	if !e.outside.IsValid() {
-		return nil
-	}
-	return e.sys.Disconnect(e.fd())
-}
-
-// breakOff resets a connection that had been reset at the epoch, or that the recovery must reset.
-// The kernel then drops the unread bytes, and sets ECONNRESET for the program. If a connection
-// between ranks has unread bytes, they take priority over the error.
-func (k *socket) breakOff() error {
-	if !k.over() || !k.want.Reset || len(k.want.Recv) > 0 {
-		return nil
-	}
-	return k.sys.Disconnect(k.fd())
 }
 
 // ResetWarning tells the user of a connection to a server outside of the job.

@@ -162,44 +162,14 @@ func check(m, peer Mark, paired bool) string {
 		return "the other end is in no process of the job"
 	case paired && (peer.State == stateSynSent || peer.State == stateSynRecv):
 		return "" // the obstacle is named at the peer
-	case paired && m.Promoted != peer.Promoted:
-		return "one end is promoted, the other is not"
-	case paired && m.Hosted && !finReceived(peer.State): // Settle makes room for any number of bytes
-		return ""
-	case paired && overflows(m, peer):
-		return returnable(m, peer)
-	case paired:
-		return fits(m, peer)
-	}
-	return ""
-}
-
-// fits checks that m still holds every byte of its stream that the peer has not
-// received.
-func fits(m, peer Mark) string {
-	missing := m.WriteSeq - peer.RcvNxt
-	if m.SendLen < 0 || m.RecvLen < 0 || peer.RecvLen < 0 || uint64(missing) > uint64(m.SendLen) {
-		return fmt.Sprintf("queues do not fit: %d bytes in the send queue to %d, the peer has received to %d",
-			m.SendLen, m.WriteSeq, peer.RcvNxt)
-	}
-	return ""
-}
-
-// overflows reports whether the promoted end m has bytes that could not be copied, because they have
-// not reached the peer.
-func overflows(m, peer Mark) bool { return m.Promoted && m.WriteSeq != peer.RcvNxt }
-
-// inFlight returns how many bytes m has written that the peer's process has not read.
-func inFlight(m, peer Mark) int { return int(m.WriteSeq-peer.RcvNxt) + peer.RecvLen }
-
-// returnable checks that the bytes in flight from m can be taken out and written again. It allows more
-// than holds: these very buffers had them, and each may exceed its size by segments of 64 KB.
-func returnable(m, peer Mark) string {
-	if n := inFlight(m, peer); !m.Hosted && n > holds(m.Room)+m.Room/8 {
-		return fmt.Sprintf("%d bytes wait for their receiver, more than a promoted connection can take back", n)
-	}
-	if finSent(m.State) || finReceived(peer.State) {
+	case paired && finReceived(peer.State) && overflows(m, peer): // else Settle makes room for any number of bytes
 		return "bytes before the end of the stream have no room at the receiver yet"
 	}
 	return ""
 }
+
+// overflows reports whether the end m has bytes that could not be copied, because they have not reached the peer.
+func overflows(m, peer Mark) bool { return m.WriteSeq != peer.RcvNxt }
+
+// inFlight returns how many bytes m has written that the peer's process has not read.
+func inFlight(m, peer Mark) int { return int(m.WriteSeq-peer.RcvNxt) + peer.RecvLen }

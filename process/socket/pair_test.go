@@ -1,10 +1,8 @@
 package socket
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
-	"net/netip"
 	"strings"
 	"testing"
 
@@ -14,20 +12,10 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// m makes a mark: state, write_seq, send_len, rcv_nxt.
+// m makes a mark: state, write_seq, rcv_nxt.
 func m(local, remote string, state uint8, seqs ...int) Mark {
-	k := Mark{Flow: Flow{Local: local, Remote: remote}, State: state}
-	for i, v := range seqs {
-		switch i {
-		case 0:
-			k.WriteSeq = uint32(v)
-		case 1:
-			k.SendLen = v
-		case 2:
-			k.RcvNxt = uint32(v)
-		}
-	}
-	return k
+	seqs = append(seqs, 0, 0)
+	return Mark{Flow: Flow{Local: local, Remote: remote}, State: state, WriteSeq: uint32(seqs[0]), RcvNxt: uint32(seqs[1])}
 }
 
 type pods = map[job.PodIndex][]Mark
@@ -42,15 +30,11 @@ func TestPair(t *testing.T) {
 	}{
 		{"nothing", pods{0: nil, 1: nil}, ""},
 		{"freeze", pods{0: {m(a, b, est)}, 1: {m(b, a, est)}}, ""},
-		{"fits", pods{0: {m(a, b, est, 100, 10, 50)}, 1: {m(b, a, est, 50, 0, 95)}}, ""},
-		{"fits all received", pods{0: {m(a, b, est, 100, 10, 50)}, 1: {m(b, a, est, 50, 0, 100)}}, ""},
-		{"fits none received", pods{0: {m(a, b, est, 100, 10, 50)}, 1: {m(b, a, est, 50, 0, 90)}}, ""},
-		{"fits around zero", pods{0: {m(a, b, est, 5, 10, 50)}, 1: {m(b, a, est, 50, 0, -3)}}, ""},
-		{"hole", pods{0: {m(a, b, est, 100, 10, 50)}, 1: {m(b, a, est, 50, 0, 89)}}, "do not fit"},
-		{"from the future", pods{0: {m(a, b, est, 100, 10, 50)}, 1: {m(b, a, est, 50, 0, 101)}}, "do not fit"},
-		{"negative length", pods{0: {m(a, b, est, 100, -1, 50)}, 1: {m(b, a, est, 50, 0, 100)}}, "do not fit"},
+		{"fits", pods{0: {m(a, b, est, 100, 50)}, 1: {m(b, a, est, 50, 95)}}, ""},
+		{"fits all received", pods{0: {m(a, b, est, 100, 50)}, 1: {m(b, a, est, 50, 100)}}, ""},
+		{"fits around zero", pods{0: {m(a, b, est, 5, 50)}, 1: {m(b, a, est, 50, -3)}}, ""},
 		{"same pod", pods{3: {m(a, b, est), m(b, a, est)}}, ""},
-		{"itself", pods{0: {m(a, a, est, 7, 2, 6)}}, ""},
+		{"itself", pods{0: {m(a, a, est, 7, 6)}}, ""},
 		{"loopback", pods{0: {m(lo, lo2, est), m(lo2, lo, est)}, 1: {m(lo, lo2, est), m(lo2, lo, est)}}, ""},
 		{"loopback across", pods{0: {m(lo, lo2, est)}, 1: {m(lo2, lo, est)}}, "no process of the job"},
 		{"unpaired", pods{0: {m(a, b, est)}, 1: nil}, "no process of the job"},
@@ -60,7 +44,7 @@ func TestPair(t *testing.T) {
 		{"connecting", pods{0: {m(a, b, stateSynSent)}}, "set up"},
 		{"connecting to one", pods{0: {m(a, b, stateSynSent)}, 1: {m(b, a, est)}}, "set up"},
 		{"twice", pods{0: {m(a, b, est)}, 1: {m(b, a, est)}, 2: {m(b, a, est)}}, "two sockets"},
-		{"half closed", pods{0: {m(a, b, stateFinWait2, 9, 0, 4)}, 1: {m(b, a, wait, 6, 2, 9)}}, ""},
+		{"half closed", pods{0: {m(a, b, stateFinWait2, 9, 4)}, 1: {m(b, a, wait, 4, 9)}}, ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -79,9 +63,9 @@ func TestPair(t *testing.T) {
 
 func TestPairGivesOtherEnds(t *testing.T) {
 	const a, b, c = "10.0.0.1:1", "10.0.0.2:2", "10.0.0.3:3"
-	ab, ba := m(a, b, stateEstablished, 1, 0, 2), m(b, a, stateEstablished, 2, 0, 1)
-	ac, ca := m(a, c, stateEstablished, 3, 0, 4), m(c, a, stateEstablished, 4, 0, 3)
-	dead := m(a, "10.0.0.9:9", stateCloseWait, 1, 0, 1)
+	ab, ba := m(a, b, stateEstablished, 1, 2), m(b, a, stateEstablished, 2, 1)
+	ac, ca := m(a, c, stateEstablished, 3, 4), m(c, a, stateEstablished, 4, 3)
+	dead := m(a, "10.0.0.9:9", stateCloseWait, 1, 1)
 	got, err := Pair(pods{0: {ab, dead, ac}, 1: {ba}, 2: {ca}})
 	must(t, err)
 	if d := cmp.Diff(pods{0: {ba, ca}, 1: {ab}, 2: {ac}}, got, cmp.AllowUnexported(Mark{})); d != "" {
@@ -90,7 +74,7 @@ func TestPairGivesOtherEnds(t *testing.T) {
 }
 
 func TestEncodeMarks(t *testing.T) {
-	want := []Mark{m("10.0.0.1:1", "10.0.0.2:2", stateEstablished, 1, 0, 2)}
+	want := []Mark{m("10.0.0.1:1", "10.0.0.2:2", stateEstablished, 1, 2)}
 	packed, err := EncodeMarks(want)
 	must(t, err)
 	if got, err := DecodeMarks(packed); err != nil || !cmp.Equal(got, want, cmp.AllowUnexported(Mark{})) {
@@ -115,7 +99,7 @@ func TestTrim(t *testing.T) {
 		ok       bool
 	}{{-2, "01234567", true}, {-1, "1234567", true}, {0, "234567", true}, {6, "", true}, {7, "", false}, {-3, "", false}} {
 		r := rec(false)
-		peers := []Mark{m(b, a, stateEstablished, 0, 0, tt.received)}
+		peers := []Mark{m(b, a, stateEstablished, 0, tt.received)}
 		err := r.Trim(peers)
 		if (err == nil) != tt.ok {
 			t.Fatalf("received %d: %v", tt.received, err)
@@ -157,56 +141,6 @@ func TestDescriptions(t *testing.T) {
 	}
 }
 
-func TestShiftIsOfDirectionAndGeneration(t *testing.T) {
-	a, b := netip.MustParseAddrPort("10.0.0.1:1"), netip.MustParseAddrPort("10.0.0.2:2")
-	seen := map[uint32]bool{shift(1, a, b): true, shift(1, b, a): true, shift(2, a, b): true, shift(2, b, a): true}
-	if len(seen) != 4 || !seen[shift(2, a, b)] {
-		t.Fatal(seen)
-	}
-}
-
-// FuzzPair checks, for two pods with one connection in any state: what fits
-// leads to records in which every byte of both streams is there exactly once.
-func FuzzPair(f *testing.F) {
-	f.Add([]byte("0123456789"), []byte("abc"), uint32(5), uint32(0xfffffffc), uint16(4), uint16(3), uint16(2), uint16(0), byte(1), byte(1))
-	f.Add([]byte(""), []byte(""), uint32(0), uint32(0), uint16(0), uint16(0), uint16(0), uint16(0), byte(4), byte(8))
-	f.Fuzz(func(t *testing.T, ab, ba []byte, seqAB, seqBA uint32, acked, got, acked2, got2 uint16, sa, sb byte) {
-		const a, b = "10.0.0.1:1", "[::ffff:10.0.0.2]:2"
-		// A's stream: bytes below acked are gone from its queue, bytes below got
-		// have reached B.
-		end := func(l, r string, out []byte, seq uint32, acked uint16, in []byte, seqIn uint32, gotIn uint16, state byte) (Mark, *Record) {
-			acked, gotIn = min(acked, uint16(len(out))), min(gotIn, uint16(len(in)))
-			e := &image.TCPEnd{Local: l, Remote: r, SendSeq: seq + uint32(acked), Send: out[acked:], RecvSeq: seqIn + uint32(gotIn), Recv: in[:gotIn]}
-			mk := m(l, r, state)
-			mk.WriteSeq, mk.SendLen, mk.RcvNxt, mk.RecvLen = seq+uint32(len(out)), len(out)-int(acked), e.RecvSeq, int(gotIn)
-			return mk, &Record{Ends: []End{{TCP: e}}}
-		}
-		if len(ab) > 60000 || len(ba) > 60000 {
-			return
-		}
-		ma, ra := end(a, b, ab, seqAB, acked, ba, seqBA, got2, sa)
-		mb, rb := end(b, a, ba, seqBA, acked2, ab, seqAB, got, sb)
-		peers, err := Pair(pods{0: {ma}, 1: {mb}})
-		hole := min(int(acked), len(ab)) > min(int(got), len(ab)) || min(int(acked2), len(ba)) > min(int(got2), len(ba))
-		connecting := sa == stateSynSent || sa == stateSynRecv || sb == stateSynSent || sb == stateSynRecv
-		if (err != nil) != (hole || connecting) {
-			t.Fatalf("hole %v connecting %v: %v", hole, connecting, err)
-		}
-		if err != nil {
-			return
-		}
-		must(t, ra.Trim(peers[0]))
-		must(t, rb.Trim(peers[1]))
-		ea, eb := ra.Ends[0].TCP, rb.Ends[0].TCP
-		if !bytes.Equal(append(bytes.Clone(eb.Recv), ea.Send...), ab) || !bytes.Equal(append(bytes.Clone(ea.Recv), eb.Send...), ba) {
-			t.Fatal("bytes are missing or there twice")
-		}
-		if ea.SendSeq != eb.RecvSeq || eb.SendSeq != ea.RecvSeq {
-			t.Fatal("sequence numbers do not meet")
-		}
-	})
-}
-
 // FuzzPairMarks gives Pair anything: it must answer.
 func FuzzPairMarks(f *testing.F) {
 	f.Add([]byte("0123456789012345678901234567890123456789"))
@@ -216,7 +150,7 @@ func FuzzPairMarks(f *testing.F) {
 		for ; len(raw) >= 20; raw = raw[20:] {
 			mk := m(addrs[int(raw[0])%len(addrs)], addrs[int(raw[1])%len(addrs)], raw[2]%12)
 			mk.WriteSeq, mk.RcvNxt = binary.LittleEndian.Uint32(raw[4:]), binary.LittleEndian.Uint32(raw[8:])
-			mk.SendLen, mk.RecvLen = int(int32(binary.LittleEndian.Uint32(raw[12:]))), int(int32(binary.LittleEndian.Uint32(raw[16:])))
+			mk.RecvLen = int(int32(binary.LittleEndian.Uint32(raw[16:])))
 			pod := job.PodIndex(raw[3] % 3)
 			in[pod] = append(in[pod], mk)
 		}

@@ -75,13 +75,8 @@ func routeOf(f Flow) (r Route, leaves bool) {
 func (m Mark) mirror() Mark {
 	return Mark{
 		Flow: Flow{Local: m.Remote, Remote: m.Local}, State: stateEstablished, WriteSeq: m.RcvNxt, RcvNxt: m.WriteSeq,
-		Promoted: m.Promoted, Room: m.Room, Hosted: m.Hosted,
 	}
 }
-
-// needsPeer reports whether mirrors will not do for a connection, even if all its bytes have arrived: it may be
-// promoted.
-func (m Mark) needsPeer() bool { return !m.Promoted && m.Room > 0 }
 
 // checksum hashes a connection as its end with the lower address sees it. The other end negates the hash.
 func (m Mark) checksum() uint64 {
@@ -92,12 +87,6 @@ func (m Mark) checksum() uint64 {
 	b := make([]byte, 0, 192)
 	b = binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(b, lower.WriteSeq), lower.RcvNxt)
 	b = append(append(append(b, lower.Local...), '-'), lower.Remote...)
-	if m.Promoted {
-		b = append(b, '+')
-	}
-	if m.needsPeer() { // nothing cancels this
-		b = append(append(b, '?'), m.Local...)
-	}
 	if higher {
 		return -xxh3.Hash(b)
 	}

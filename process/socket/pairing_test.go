@@ -59,7 +59,7 @@ func quietMarks(like Mark) pods {
 }
 
 func TestMarksTravelOnlyWhereSumsDiffer(t *testing.T) {
-	all := quietMarks(Mark{Promoted: true, Hosted: true, Room: roomMost, RecvLen: 5})
+	all := quietMarks(Mark{RecvLen: 5})
 	if _, sent, err := pairAmongPods(all); err != nil || sent != -1 {
 		t.Errorf("all bytes have arrived: %d marks sent, %v", sent, err)
 	}
@@ -74,17 +74,13 @@ func TestPodsDecideAsPairDoes(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	changes := []func(*Mark){
 		func(m *Mark) { m.WriteSeq++ },
-		func(m *Mark) { m.WriteSeq, m.SendLen = m.WriteSeq+3, 5 },
 		func(m *Mark) { m.WriteSeq, m.RcvNxt = m.RcvNxt, m.WriteSeq },
 		func(m *Mark) { m.RecvLen = 1 << (14 + rnd.IntN(10)) },
 		func(m *Mark) { m.State = uint8(1 + rnd.IntN(stateClosing)) },
-		func(m *Mark) { m.Promoted = !m.Promoted },
-		func(m *Mark) { m.Room = roomLeast },
 		func(m *Mark) { m.State, m.Remote = stateCloseWait, "10.0.0.2:9" },
 	}
-	kinds := []Mark{{}, {Room: roomMost}, {Promoted: true, Room: roomLeast}, {Promoted: true, Hosted: true, Room: roomLeast}}
-	for round := range 3000 {
-		all := quietMarks(kinds[round%len(kinds)])
+	for range 3000 {
+		all := quietMarks(Mark{})
 		for range rnd.IntN(3) {
 			pod := job.PodIndex(rnd.IntN(3))
 			i := rnd.IntN(len(all[pod]))
@@ -102,7 +98,7 @@ func TestPodsDecideAsPairDoes(t *testing.T) {
 			gotPeers, wantPeers := byOurFlow(got[pod]), byOurFlow(want[pod])
 			for _, m := range all[pod] {
 				g, w := gotPeers[m.Flow], wantPeers[m.Flow]
-				settled := overflows(m, w) || overflows(w, m) || !m.Promoted && m.Room > 0
+				settled := overflows(m, w) || overflows(w, m)
 				if g.Flow != w.Flow || g.RcvNxt != w.RcvNxt || g.WriteSeq != w.WriteSeq || settled && g != w {
 					t.Fatalf("the peer of %+v is %+v, want %+v", m, g, w)
 				}

@@ -16,19 +16,17 @@ import (
 // kernel gives no access to a queued connection and takes none back, so a checkpoint accepts them all, and accept(2) is then
 // answered from here. A placeholder keeps the listener readable meanwhile. Safe for concurrent use.
 type Queues struct {
-	// RequestAccepts has the processes' calls of accept(2) go to Peek and Take from now on, or returns false.
-	RequestAccepts func() bool
-	// FindCaller is set in the hosts' network. It calls found, now or later, with what a pod says of a connection with these
+	// FindCaller calls found, now or later, with what a pod says of a connection with these
 	// real addresses; with nil for a stranger.
 	FindCaller func(from, to netip.AddrPort, found func(*Caller))
 
 	sys    *kernel.Sys
-	netns  int
 	hosted *Hosted
 
 	mu           sync.Mutex           // guards below
 	byListener   map[uint64][]*Queued // by cookie, oldest first
 	placeholders map[flow]*placeholder
+	handoffs     map[flow]*handoff // by the addresses of their placeholders
 	files        *fdstore.Store
 	frozen       bool // a Set uses the connections
 }
@@ -40,8 +38,9 @@ type Queued struct {
 	peer     netip.AddrPort
 	fd       int           // until it has a file
 	file     *fdstore.File // from its first checkpoint on
+	handoff  *handoff      // nil if the client has connected to the listener itself
 	admitted bool          // it is known to be the job's
-	promoted *promotion    // in the hosts' network, if it has a file
+	conn     *jobConn      // if it has a file
 
 	mu      sync.Mutex // guards below
 	checked bool
@@ -53,20 +52,15 @@ type Queued struct {
 type Accepted struct {
 	FD    int // -1 after an error
 	Peer  netip.AddrPort
-	Plain bool // in the hosts' network: its real addresses are its virtual ones
+	Plain bool // its real addresses are its virtual ones
 }
 
-// WithQueues returns Streams that checkpoint the connections in listeners' queues. It follows OnHost.
-func (s *Streams) WithQueues(q *Queues) *Streams {
-	q.sys, q.netns, q.hosted, q.files = s.sys, s.netns, s.promoted.onHost(), fdstore.New(s.sys)
-	q.byListener, q.placeholders = map[uint64][]*Queued{}, map[flow]*placeholder{}
-	w := *s
-	w.queues = q
-	return &w
+// UseQueues has checkpoints capture the connections in listeners' queues. It precedes the first one.
+func (h *Hosted) UseQueues(q *Queues) {
+	q.sys, q.hosted, q.files = h.sys, h, fdstore.New(h.sys)
+	q.byListener, q.placeholders, q.handoffs = map[uint64][]*Queued{}, map[flow]*placeholder{}, map[flow]*handoff{}
+	h.streams.queues = q
 }
-
-// UseQueues is WithQueues for the Streams that OnHost has returned, before their first use.
-func (h *Hosted) UseQueues(q *Queues) { *h.streams = *h.streams.WithQueues(q) }
 
 // AfterCheck calls fn as soon as IsStranger is known.
 func (c *Queued) AfterCheck(fn func()) {
@@ -135,14 +129,13 @@ func (q *Queues) dequeue(listener int, cookie uint64) (bool, error) {
 	if q.removePlaceholder(c.actual.reverse()) {
 		return true, errors.Join(q.sys.SetSockLinger(fd, true, 0), unix.Close(fd))
 	}
-	q.byListener[cookie] = append(q.byListener[cookie], c)
-	if q.hosted != nil {
+	if in := q.handoffs[c.actual.reverse()]; in == nil {
 		q.FindCaller(c.actual.remote, c.actual.local, c.setCaller)
-	} else {
-		c.peer, c.admitted = c.actual.remote, true
-		c.setCaller(new(Caller))
+	} else if err = q.swapPlaceholder(c, in); c.fd < 0 {
+		return true, err
 	}
-	return true, nil
+	q.byListener[cookie] = append(q.byListener[cookie], c)
+	return true, err
 }
 
 // Leave keeps a connection for a later call.
@@ -169,7 +162,7 @@ func (q *Queues) Take(listener int, c *Queued, guarded bool) (got Accepted, err 
 	if err = q.admit(c, guarded); err != nil {
 		q.reset(c)
 	} else if c.file == nil {
-		got = Accepted{c.fd, c.peer, q.hosted != nil && c.actual == flow{c.caller.To, c.caller.From}}
+		got = Accepted{c.fd, c.peer, c.actual == flow{c.caller.To, c.caller.From}}
 	} else if got, err = q.handOver(c, guarded); err != nil {
 		return got, err
 	}
@@ -178,7 +171,7 @@ func (q *Queues) Take(listener int, c *Queued, guarded bool) (got Accepted, err 
 	return got, err
 }
 
-// admit enters a connection for which a pod has vouched in the table of the hosts' network, once.
+// admit enters a connection for which a pod has vouched in the pod's table, once.
 func (q *Queues) admit(c *Queued, guarded bool) error {
 	if c.admitted {
 		return nil
@@ -188,6 +181,9 @@ func (q *Queues) admit(c *Queued, guarded bool) error {
 		return cmp.Or[error](err, unix.ECONNABORTED)
 	}
 	err := q.hosted.Accepted(c.descriptor(), c.actual.remote, c.actual.local, *c.caller, guarded)
+	if err == nil && c.handoff != nil {
+		err = q.hosted.finishHandoff(c.descriptor(), c.handoff)
+	}
 	c.peer, c.admitted = c.caller.From, err == nil
 	return err
 }
@@ -198,21 +194,21 @@ func (q *Queues) handOver(c *Queued, guarded bool) (Accepted, error) {
 	if err != nil {
 		return Accepted{FD: -1}, cmp.Or(q.files.Trim(), err)
 	}
-	if q.markQueued(c, false); c.promoted != nil && guarded {
+	if q.markQueued(c, false); c.conn != nil && guarded {
 		q.hosted.mu.Lock()
-		_ = q.hosted.guard(c.promoted, fd) // as in Hosted.Dial
+		_ = q.hosted.guard(c.conn, fd) // as in Hosted.Dial
 		q.hosted.mu.Unlock()
 	}
 	_ = errors.Join(c.file.Close(), q.files.Trim()) // the duplicate is what counts
 	return Accepted{FD: fd, Peer: c.peer}, nil
 }
 
-// markQueued sets promotion.queued.
+// markQueued sets jobConn.queued.
 func (q *Queues) markQueued(c *Queued, queued bool) {
-	if c.promoted != nil {
+	if c.conn != nil {
 		q.hosted.mu.Lock()
 		defer q.hosted.mu.Unlock()
-		c.promoted.queued = queued
+		c.conn.queued = queued
 	}
 }
 

@@ -1,8 +1,9 @@
 package socket
 
 import (
-	"crypto/rand"
 	"errors"
+	"io"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -13,50 +14,24 @@ import (
 	"github.com/lampause/lampause/test/formattest"
 )
 
-// queuePod has what the tests of Queues need of either network.
+// queuePod is a pod that keeps the queues of its listeners.
 type queuePod struct {
-	*stage
-	queues     *Queues
-	streams    *Streams
-	listen     func() int
-	dial       func() int // the newest listener
-	drop       func(fd int)
-	checkpoint func() (*Record, error)
+	*podStage
+	queues *Queues
 }
 
-func inBothNetworks(t *testing.T, test func(*testing.T, *queuePod)) {
-	t.Run("pod", func(t *testing.T) {
-		s := newStage(t)
-		p := &queuePod{stage: s, queues: &Queues{RequestAccepts: func() bool { return true }}, listen: s.listener, drop: s.close}
-		p.streams = s.streams(nil).WithQueues(p.queues)
-		p.checkpoint = func() (*Record, error) { return s.capture(p.streams) }
-		p.dial = func() int {
-			fd := s.socket()
-			must(t, s.sys.Connect(fd, s.addr(s.port)))
-			return fd
+func newQueuePod(t *testing.T) *queuePod {
+	p := &queuePod{podStage: newPodStage(t), queues: &Queues{}}
+	p.queues.FindCaller = func(from, to netip.AddrPort, found func(*Caller)) {
+		if c, ok := p.hosted.Vouch(from, to); ok {
+			found(&c)
+		} else {
+			found(nil)
 		}
-		t.Cleanup(p.queues.discard)
-		test(t, p)
-	})
-	t.Run("host", func(t *testing.T) {
-		h := newHostedPod(t)
-		p := &queuePod{stage: newStage(t), queues: &Queues{RequestAccepts: func() bool { return true }}}
-		p.queues.FindCaller = func(from, to netip.AddrPort, found func(*Caller)) {
-			if c, ok := h.Vouch(from, to); ok {
-				found(&c)
-			} else {
-				found(nil)
-			}
-		}
-		h.streams = h.streams.WithQueues(p.queues)
-		var at netip.AddrPort
-		p.listen = func() (fd int) { fd, at = h.listen(); return fd }
-		p.streams, p.dial = h.streams, func() int { return h.dial(at) }
-		p.checkpoint = func() (*Record, error) { return h.checkpoint(rand.Text()) }
-		p.drop = func(fd int) { must(t, unix.Dup3(2, fd, unix.O_CLOEXEC)) } // the number is closed later
-		t.Cleanup(p.queues.discard)
-		test(t, p)
-	})
+	}
+	p.hosted.UseQueues(p.queues)
+	t.Cleanup(p.queues.discard)
+	return p
 }
 
 func (p *queuePod) wantReadable(listener int, want bool) {
@@ -78,71 +53,57 @@ func (p *queuePod) accept(listener int) int {
 
 // Queued connections are accepted in their order, with their bytes, after checkpoints and after each of two rollbacks.
 func TestQueuedConnectionsComeBack(t *testing.T) {
-	inBothNetworks(t, func(t *testing.T, p *queuePod) {
-		listener := p.listen()
-		open, closed := p.dial(), p.dial()
-		p.write(open, "first")
-		p.write(closed, "second")
-		p.drop(closed)
-		_, err := p.checkpoint()
-		must(t, err)
-		p.write(p.dial(), "third")
-		rec, err := p.checkpoint()
-		must(t, err)
-		cookie, _ := p.sys.SockCookie(open)
-		at := slices.IndexFunc(rec.Ends, func(e End) bool { return e.TCP.Cookie == cookie })
-		for gen := uint64(1); gen <= 3; gen++ {
-			first, second, third := p.accept(listener), p.accept(listener), p.accept(listener)
-			p.wantReadable(listener, false)
-			p.expect(first, "first")
-			p.expect(second, "second")
-			p.expectEnd(second)
-			p.expect(third, "third")
-			p.write(first, "reply")
-			p.expect(open, "reply")
-
-			live, err := p.streams.ScanForRestore(t.Context(), p.procs())
-			must(t, err)
-			back, err := p.streams.Restore(t.Context(), rec, live, gen)
-			must(t, err)
-			must(t, back.Release(t.Context()))
-			must(t, unix.Dup3(back.File(rec.Ends[at].TCP.Cookie).FD(), open, unix.O_CLOEXEC))
-			rec = back.Record()
-			must(t, back.Close())
-		}
-	})
+	p := newQueuePod(t)
+	listener := p.listener()
+	open, closed := p.dial(), p.dial()
+	p.write(open, "first")
+	p.write(closed, "second")
+	p.close(closed)
+	_, err := p.capture()
+	must(t, err)
+	p.write(p.dial(), "third")
+	rec, err := p.capture()
+	must(t, err)
+	for gen := uint64(1); gen <= 3; gen++ {
+		first, second, third := p.accept(listener), p.accept(listener), p.accept(listener)
+		p.wantReadable(listener, false)
+		p.expect(first, "first")
+		p.expect(second, "second")
+		p.expectEnd(second)
+		p.expect(third, "third")
+		p.write(first, "reply")
+		p.expect(open, "reply")
+		must(t, p.back(rec, gen))
+	}
 }
 
 func TestClosedListenerResetsItsQueue(t *testing.T) {
-	inBothNetworks(t, func(t *testing.T, p *queuePod) {
-		listener := p.listen()
-		client := p.dial()
-		_, err := p.checkpoint()
-		must(t, err)
-		p.drop(listener)
-		if _, err := receive(client, make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
-			t.Errorf("the client reads %v, want ECONNRESET", err)
-		}
-	})
+	p := newQueuePod(t)
+	listener := p.listener()
+	client := p.dial()
+	_, err := p.capture()
+	must(t, err)
+	p.close(listener)
+	if _, err := receive(client, make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
+		t.Errorf("the client reads %v, want ECONNRESET", err)
+	}
 }
 
 // Of listeners that share a port, only the one with the connection is readable.
 func TestQueueOfASharedPort(t *testing.T) {
-	s := newStage(t)
-	p := &queuePod{stage: s, queues: &Queues{RequestAccepts: func() bool { return true }}}
-	streams, listeners := s.streams(nil).WithQueues(p.queues), make([]int, 4)
+	p, listeners := newQueuePod(t), make([]int, 4)
+	s := p.podStage
 	for i := range listeners {
 		l := s.socket()
 		formattest.Must(t, unix.SetsockoptInt(l, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1), unix.SetsockoptInt(l, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 60),
-			unix.Bind(l, &unix.SockaddrInet4{Port: s.port}), unix.Listen(l, 64))
+			s.hosted.Bind(l, s.newest(), true), s.hosted.Listen(l, 64))
 		listeners[i] = l
 	}
 	for range 4 {
-		client := s.socket()
-		must(t, unix.Connect(client, s.addr(s.port)))
+		client := s.dial()
 		s.write(client, "hello")
 		chosen := slices.IndexFunc(listeners, func(l int) bool { ready, _ := s.sys.Poll(l, unix.POLLIN, 0); return ready != 0 })
-		_, err := s.capture(streams)
+		_, err := s.capture()
 		must(t, err)
 		s.expect(p.accept(listeners[chosen]), "hello")
 		for _, l := range listeners {
@@ -189,18 +150,56 @@ func TestTreeQueueComesBack(t *testing.T) {
 
 // The clients in front of a placeholder stay in the kernel's queue, where they take no descriptors.
 func TestClientsBeforeAPlaceholder(t *testing.T) {
-	inBothNetworks(t, func(t *testing.T, p *queuePod) {
-		listener := p.listen()
-		for _, text := range "abcde" {
-			p.write(p.dial(), string(text))
+	p := newQueuePod(t)
+	listener := p.listener()
+	for _, text := range "abcde" {
+		p.write(p.dial(), string(text))
+	}
+	first, err := p.queues.Peek(listener)
+	formattest.Must(t, err, p.queues.Leave(listener, first))
+	for _, text := range "abcde" {
+		if p.expect(p.accept(listener), string(text)); len(p.queues.byListener[first.listener]) > 1 {
+			t.Errorf("%d connections are held", len(p.queues.byListener[first.listener]))
 		}
-		first, err := p.queues.Peek(listener)
-		formattest.Must(t, err, p.queues.Leave(listener, first))
-		for _, text := range "abcde" {
-			if p.expect(p.accept(listener), string(text)); len(p.queues.byListener[first.listener]) > 1 {
-				t.Errorf("%d connections are held", len(p.queues.byListener[first.listener]))
-			}
-		}
-		p.wantReadable(listener, false)
+	}
+	p.wantReadable(listener, false)
+}
+
+// Where a firewall blocks a listener's port, a connection comes by way of the daemon, and is then like any other.
+func TestHandoff(t *testing.T) {
+	p := newQueuePod(t)
+	listener := p.listener()
+	daemon, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: loopback().AsSlice()})
+	formattest.Must(t, err, unix.SetsockoptInt(listener, unix.IPPROTO_TCP, unix.TCP_KEEPCNT, 3))
+	defer func() { _ = daemon.Close() }()
+	callers, handed := make(chan Caller, 1), make(chan error)
+	go func() {
+		c, _ := daemon.AcceptTCP()
+		_, _ = io.ReadFull(c, make([]byte, len("header")))
+		f, _ := c.File()
+		fd, _ := unix.Dup(int(f.Fd()))
+		handed <- errors.Join(c.Close(), f.Close(), p.queues.Receive(fd, <-callers))
+	}()
+	client := p.socket()
+	err = p.hosted.DialDaemon(client, p.newest(), daemon.Addr().(*net.TCPAddr).AddrPort(), false, func(c Caller) []byte {
+		callers <- c
+		return []byte("header")
 	})
+	if !errors.Is(err, unix.EINPROGRESS) {
+		must(t, err)
+	}
+	must(t, <-handed)
+	p.write(client, "hello")
+	server := p.accept(listener)
+	if n, err := unix.GetsockoptInt(server, unix.IPPROTO_TCP, unix.TCP_KEEPCNT); err != nil || n != 3 {
+		t.Errorf("the listener's option is %d in the connection: %v", n, err)
+	}
+	p.write(server, "reply")
+	rec, err := p.capture()
+	must(t, err)
+	for gen := range uint64(2) {
+		p.expect(server, "hello")
+		p.expect(client, "reply")
+		must(t, p.back(rec, gen+1))
+	}
 }

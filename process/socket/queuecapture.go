@@ -13,10 +13,6 @@ import (
 	"github.com/lampause/lampause/process/socket/sockopt"
 )
 
-// queuedRoom is the size to which the receive buffer of a queued connection may grow, so that a client that has closed gets
-// rid of its bytes. It is the kernel's default limit for the client's send buffer, and the first window.
-const queuedRoom = 4<<20 + 128<<10
-
 // collectQueued adds the connections in the listeners' queues to the set, as ends without a slot. They have sent nothing, so
 // they need not be there before CaptureRecv.
 //
@@ -25,13 +21,7 @@ const queuedRoom = 4<<20 + 128<<10
 func (set *Set) collectQueued(ctx context.Context) error {
 	q := set.streams.queues
 	listeners := where(set.ends, func(e *end) bool { return e.tcp.State == stateListen })
-	err := each(ctx, set.files, listeners, grainQuick, func(l *end) error {
-		err := l.describeState()
-		if err == nil && l.waiting > 0 && (q == nil || !q.RequestAccepts()) {
-			return l.refuseNow("a connection waits to be accepted, and the job's system calls are not intercepted")
-		}
-		return err
-	})
+	err := each(ctx, set.files, listeners, grainQuick, (*end).describeState)
 	if err != nil || q == nil {
 		return err
 	}
@@ -118,9 +108,9 @@ func (q *Queues) describeAll(set *Set, l *end) (err error) {
 			return true
 		}
 		if err == nil {
-			e := &end{held: held{c.file}, sys: q.sys, rank: l.rank, at: l.at, pinned: q.hosted == nil}
+			e := &end{held: held{c.file}, sys: q.sys, rank: l.rank, at: l.at}
 			err = errors.Join(set.addQueued(l, e, &known), q.files.Trim())
-			c.promoted = e.promoted
+			c.conn = e.conn
 			q.markQueued(c, true)
 		}
 		return false
@@ -137,13 +127,7 @@ func (set *Set) addQueued(l, e *end, known *sockopt.Known) error {
 		return set.Refusal()
 	}
 	set.ends, set.byCookie[e.tcp.Cookie], l.queue = append(set.ends, e), e, append(l.queue, e)
-	unread, err := e.sys.SockIoctl(e.fd(), unix.SIOCINQ)
-	if err == nil && unread > narrow && e.tcp.State == stateEstablished && e.promoted == nil {
-		err = openWindow(e.sys, e.fd(), queuedRoom)
-	}
-	if err == nil {
-		err = e.captureSent()
-	}
+	err := e.countSent()
 	if errors.Is(err, errEnded) {
 		return e.end()
 	}
@@ -161,7 +145,7 @@ func (set *Set) linkQueues(r *Record) {
 	}
 }
 
-// discard drops all connections for a recovery, silently where repair mode is permitted. q may be nil.
+// discard drops all connections for a recovery. q may be nil.
 func (q *Queues) discard() {
 	if q == nil {
 		return
@@ -172,11 +156,11 @@ func (q *Queues) discard() {
 	for f := range q.placeholders { // the recovery empties the kernel's queues
 		q.removePlaceholder(f)
 	}
+	for f := range q.handoffs {
+		q.resetHandoff(f)
+	}
 	for listener, waiting := range q.byListener {
 		for _, c := range waiting {
-			if q.hosted == nil {
-				_ = silence(q.sys, c.descriptor()) // else the peer's filter drops the reset
-			}
 			q.reset(c)
 		}
 		q.setWaiting(listener, nil)
@@ -202,9 +186,6 @@ func (r *Restored) requeue() error {
 	defer q.mu.Unlock()
 	listeners := where(r.sockets, (*socket).listens)
 	return inTurn(r.live.files, slices.Concat(listeners, listeners), func(l *socket) error { // twice, as in collectQueued
-		if len(l.want.Queue) > 0 && !q.RequestAccepts() {
-			return l.named("restore the queue of", errors.New("this node does not let lampause intercept system calls; see lam doctor"))
-		}
 		for _, t := range l.want.Queue[min(len(l.want.Queue), len(q.byListener[l.cookie])):] {
 			if err := errors.Join(q.addRestored(l, r.byOld[t.Cookie]), r.live.files.Trim()); err != nil {
 				return l.named("restore the queue of", err)
@@ -221,9 +202,7 @@ func (q *Queues) addRestored(l, k *socket) error {
 	}
 	c := &Queued{listener: l.cookie, actual: flow{local: k.local}, file: file, admitted: true, checked: true, caller: new(Caller)}
 	c.peer = withAlias(k.remote, k.want.RemoteAlias)
-	if h := q.hosted; h != nil {
-		c.actual.local, c.promoted = netip.AddrPortFrom(h.actual(k.local.Addr()), 0), h.find(k.cookie)
-	}
+	c.actual.local, c.conn = netip.AddrPortFrom(q.hosted.actual(k.local.Addr()), 0), q.hosted.find(k.cookie)
 	q.markQueued(c, true)
 	q.byListener[l.cookie] = append(q.byListener[l.cookie], c)
 	return q.files.Trim()

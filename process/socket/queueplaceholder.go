@@ -57,22 +57,14 @@ func (q *Queues) addPlaceholder(listener int, cookie uint64) (full bool, err err
 	if err != nil || before.State != stateListen || before.Unacked > before.Sacked { // the length of the queue, and the backlog
 		return err == nil, err
 	}
-	var f flow
-	if f.remote, err = q.findTarget(listener, q.byListener[cookie][0]); err != nil {
-		return false, err
-	}
-	fd, err := q.sys.Socket(q.netns, familyOf(f.remote))
+	target, err := q.findTarget(listener, q.byListener[cookie][0])
 	if err != nil {
 		return false, err
 	}
-	err = errors.Join(unix.SetNonblock(fd, true), q.sys.SetSockLinger(fd, true, 0))
-	if err == nil {
-		err = q.sys.StartConnect(fd, kernel.Sockaddr(familyOf(f.remote), f.remote))
-	}
+	fd, f, err := q.beginPlaceholder(target)
 	if err != nil {
-		return false, errors.Join(err, unix.Close(fd))
+		return false, err
 	}
-	f.local, _ = kernel.AddrOf(unix.Getsockname(fd)) // it is a TCP socket
 	// The byte shows whether the handshake has worked, and TCP_DEFER_ACCEPT waits for it.
 	_, _ = q.sys.Poll(fd, unix.POLLOUT, int(pollSlice.Milliseconds()))
 	sent, _ := q.sys.Send(fd, []byte{0})
@@ -89,6 +81,22 @@ func (q *Queues) addPlaceholder(listener int, cookie uint64) (full bool, err err
 		err = errors.Join(err, fmt.Errorf("connect to %v: %w", f.remote, unix.ENOTCONN))
 	}
 	return false, err
+}
+
+// beginPlaceholder starts to connect a socket that does not block, and is reset when it is closed.
+func (q *Queues) beginPlaceholder(to netip.AddrPort) (fd int, f flow, err error) {
+	if fd, err = q.sys.Socket(-1, familyOf(to)); err != nil {
+		return -1, f, err
+	}
+	err = errors.Join(unix.SetNonblock(fd, true), q.sys.SetSockLinger(fd, true, 0))
+	if err == nil {
+		err = q.sys.StartConnect(fd, kernel.Sockaddr(familyOf(to), to))
+	}
+	if err != nil {
+		return -1, f, errors.Join(err, unix.Close(fd))
+	}
+	local, _ := kernel.AddrOf(unix.Getsockname(fd)) // it is a TCP socket
+	return fd, flow{local, to}, nil
 }
 
 // findTarget returns a real address of a listener, which has taken the connection c.

@@ -19,7 +19,7 @@ import (
 
 // optionCache spares the checkpoints of a Hosted pod most calls for each connection. It has the options of each class of
 // connections, as read from one of them; the socket diagnostics give the counters. An end that either leaves in doubt is
-// read like one of any other pod. Only one Scan or Release uses it at a time.
+// read by itself. Only one Scan or Release uses it at a time.
 type optionCache struct {
 	fetch    func(ctx context.Context, inodes []uint64) ([]sockhistory.History, error)
 	seed     maphash.Seed
@@ -64,7 +64,7 @@ func (h *Hosted) UseHistories(fetch func(ctx context.Context, inodes []uint64) (
 
 // optionCache returns nil without UseHistories.
 func (s *Streams) optionCache() *optionCache {
-	if h := s.promoted.onHost(); h != nil {
+	if h := s.hosted; h != nil {
 		return h.cache
 	}
 	return nil
@@ -88,7 +88,7 @@ func (c *optionCache) describe(ctx context.Context, set *Set) error {
 			e.class = nil
 			continue
 		}
-		p := e.promoted
+		p := e.conn
 		e.local, e.remote = p.local, p.remote
 		e.tcp = image.TCPEnd{
 			Cookie: e.counters.Cookie, Family: e.counters.Family, State: stateEstablished, Local: p.was.Local, Remote: p.was.Remote,
@@ -112,7 +112,7 @@ func (c *optionCache) classify(ctx context.Context, set *Set) (samples []*end, _
 	c.classes = map[classKey]*endClass{}
 	set.readCounters(func(now kernel.TCPCounters) {
 		i, ours := index[now.Inode]
-		p := set.streams.promoted.find(now.Cookie) // another program's socket may have the same inode
+		p := set.streams.hosted.find(now.Cookie) // another program's socket may have the same inode
 		if !ours || p == nil || p.relay != nil || p.was.PeerGone || histories[i] == sockhistory.Unknown {
 			return
 		}
@@ -122,7 +122,7 @@ func (c *optionCache) classify(ctx context.Context, set *Set) (samples []*end, _
 				c.classes[key], samples = &endClass{}, append(samples, e)
 			}
 		}
-		e.promoted, e.class, e.counters = p, c.classes[key], now
+		e.conn, e.class, e.counters = p, c.classes[key], now
 	})
 	return samples, nil
 }
@@ -133,7 +133,7 @@ func (set *Set) readCounters(fn func(kernel.TCPCounters)) {
 	}
 }
 
-func (c *optionCache) keyOf(p *promotion, now kernel.TCPCounters, history sockhistory.History) classKey {
+func (c *optionCache) keyOf(p *jobConn, now kernel.TCPCounters, history sockhistory.History) classKey {
 	key := classKey{history: history, origin: p.origin, ours: c.digest(p.ours), family: now.Family, tos: now.TOS, host: p.actual.local.Addr()}
 	if key.origin == 0 && (c.restored[now.Cookie] || !history.Connected()) {
 		key.origin = now.Cookie
@@ -162,7 +162,7 @@ func (c *endClass) read(sample end, known *sockopt.Known) (err error) {
 	if err := sample.describeOptions(known); err != nil {
 		return err
 	}
-	sample.promoted.describe(&sample.tcp) // once, so that Record finds nothing to change in the options
+	sample.conn.describe(&sample.tcp) // once, so that Record finds nothing to change in the options
 	c.owned, err = hasOwner(sample.sys, sample.fd())
 	c.options, c.usable = sample.tcp.SocketOptions, err == nil && len(sample.refused) == 0
 	return err
@@ -195,12 +195,12 @@ func (c *optionCache) noteRestored(ctx context.Context, r *Restored) error {
 	for _, k := range r.sockets {
 		c.restored[k.cookie] = true
 	}
-	alike := where(r.sockets, func(k *socket) bool { return k.promoted != nil && len(k.want.Settings) == 0 })
+	alike := where(r.sockets, func(k *socket) bool { return k.conn != nil && len(k.want.Settings) == 0 })
 	return each(ctx, r.live.files, alike, grainQuick, func(k *socket) error {
 		if owned, err := hasOwner(k.sys, k.fd()); owned || err != nil {
 			return k.named("finish", err)
 		}
-		k.promoted.origin = c.digest(k.want.Options) | 1<<63 // no cookie
+		k.conn.origin = c.digest(k.want.Options) | 1<<63 // no cookie
 		return nil
 	})
 }
@@ -212,7 +212,7 @@ func (set *Set) countAcked() (rest []*end) {
 			rest = append(rest, e)
 			continue
 		}
-		e.writeSeq = uint32(e.counters.Acked) - e.promoted.sent //nolint:gosec // sequence numbers wrap
+		e.writeSeq = uint32(e.counters.Acked) - e.conn.sent //nolint:gosec // sequence numbers wrap
 		e.tcp.SendSeq, e.gotSend = e.writeSeq, true
 	}
 	return rest
@@ -239,16 +239,16 @@ func (set *Set) captureClassified(e *end) error {
 		return e.captureOver()
 	}
 	if e.steady && e.counters.Unread == 0 {
-		e.tcp.RecvSeq, e.gotRecv = uint32(e.counters.Received)-e.promoted.received, true //nolint:gosec // sequence numbers wrap
+		e.tcp.RecvSeq, e.gotRecv = uint32(e.counters.Received)-e.conn.received, true //nolint:gosec // sequence numbers wrap
 		return nil
 	}
 	if e.hasUrgentByte() {
 		return e.refuseNow(urgentData)
 	}
-	if e.steady && !e.promoted.unpaired.Load() {
+	if e.steady && !e.conn.unpaired.Load() {
 		unread := make([]byte, e.counters.Unread)
 		if n, err := e.sys.Peek(e.fd(), unread, 0); err != nil || n == len(unread) {
-			e.tcp.Recv, e.tcp.RecvSeq, e.gotRecv = unread, uint32(e.counters.Received)-e.promoted.received, err == nil //nolint:gosec // likewise
+			e.tcp.Recv, e.tcp.RecvSeq, e.gotRecv = unread, uint32(e.counters.Received)-e.conn.received, err == nil //nolint:gosec // likewise
 			return err
 		}
 	}

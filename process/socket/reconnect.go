@@ -1,14 +1,17 @@
 package socket
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/netip"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel"
 )
 
@@ -19,7 +22,7 @@ import (
 //
 // The acceptor resets connections from other addresses unread, so a stranger cannot make it wait. The token tells the
 // dialer's connection from an older one with the same addresses. Each batch has its own listeners, so the dialer never
-// runs out of ports.
+// runs out of ports. If the dialer does not reach one, it names no addresses, and the daemons make the connections.
 
 // endpoint is one side of a connection that is being made.
 type endpoint struct {
@@ -34,16 +37,21 @@ func (t *talk) dialBatch(ctx context.Context, batch []*transfer, host netip.Addr
 	if err != nil {
 		return err
 	}
-	tokens := map[*transfer][]byte{}
+	tokens, reached := map[*transfer][]byte{}, map[netip.AddrPort]bool{}
 	for i, x := range batch {
-		if x.file, err = x.files.Make(newSocket(x.sys, fixedReceiveSize(x.recorded))); err == nil {
-			mine[i].At, err = dialFrom(x.sys, x.fd(), host, theirs[i].At)
-		}
-		if err != nil {
+		if x.file, err = x.files.Make(newSocket(x.sys, fixedReceiveSize(x.recorded))); err != nil {
 			return fmt.Errorf("connect to %v: %w", theirs[i].At, err)
 		}
+		at := theirs[i].At
+		mine[i].At, err = dialFrom(x.sys, x.fd(), host, at)
+		if !reached[at] && !at.Addr().IsLoopback() && (err != nil || !awaitHandshake(x.sys, x.fd(), handshakeLimit)) {
+			return t.abortDials(ctx, batch)
+		}
+		if reached[at] = true; err != nil {
+			return fmt.Errorf("connect to %v: %w", at, err)
+		}
 		tokens[x] = []byte(theirs[i].Token)
-		x.promoted.actual, x.promoted.sent = flow{mine[i].At, theirs[i].At}, t.set.streams.promoted.hosted.syn+uint32(len(tokens[x])) //nolint:gosec // short
+		x.conn.actual, x.conn.sent = flow{mine[i].At, theirs[i].At}, t.set.streams.hosted.syn+uint32(len(tokens[x])) //nolint:gosec // short
 	}
 	if _, err := exchangeList(ctx, t, mine); err != nil {
 		return err
@@ -53,7 +61,7 @@ func (t *talk) dialBatch(ctx context.Context, batch []*transfer, host netip.Addr
 		for x, token := range tokens {
 			n, err := x.sys.Send(x.fd(), token)
 			if err = errors.Join(err, context.Cause(ctx)); err != nil {
-				return fmt.Errorf("connect to %v: %w", x.promoted.actual.remote, err)
+				return fmt.Errorf("connect to %v: %w", x.conn.actual.remote, err)
 			}
 			if tokens[x] = token[n:]; n == len(token) {
 				delete(tokens, x)
@@ -66,6 +74,38 @@ func (t *talk) dialBatch(ctx context.Context, batch []*transfer, host netip.Addr
 		}
 	}
 	return nil
+}
+
+// abortDials closes the sockets of a batch, tells the acceptor, and returns ErrBlocked.
+func (t *talk) abortDials(ctx context.Context, batch []*transfer) error {
+	_, err := exchangeList(ctx, t, make([]endpoint, len(batch)))
+	for _, x := range batch {
+		err, x.file = errors.Join(err, x.file.Close()), nil
+	}
+	return cmp.Or(err, ErrBlocked)
+}
+
+// joinBatch has the daemons make the connections of a batch.
+func (t *talk) joinBatch(ctx context.Context, batch []*transfer, _ netip.Addr) error {
+	g, ctx := errgroup.WithContext(ctx)
+	for _, x := range batch {
+		g.Go(func() (err error) {
+			if x.file, err = x.files.Make(t.set.streams.hosted.hosts.Join(ctx, t.pod, t.name+" "+x.move.name)); err != nil {
+				return err
+			}
+			x.recorded, x.joined = adaptToDaemonPort(x.recorded), true
+			info, infoErr := x.sys.TCPInfo(x.fd())
+			actual, gone := addressesOf(x.sys, x.fd())
+			x.conn.actual, x.conn.received = actual, uint32(info.Received) //nolint:gosec // a handshake
+			x.conn.sent, err = written(x.sys, x.fd())
+			if size := fixedReceiveSize(x.recorded); err == nil && size > 0 {
+				err = setBuffer(x.sys, x.fd(), unix.SO_RCVBUF, unix.SO_RCVBUFFORCE, size)
+			}
+			progress.Made()
+			return errors.Join(err, infoErr, gone)
+		})
+	}
+	return g.Wait()
 }
 
 // newSocket returns a socket that does not block. Unless receiveSize is 0, it fixes the receive buffer: after the
@@ -124,8 +164,11 @@ func (t *talk) acceptBatch(ctx context.Context, batch []*transfer, host netip.Ad
 	if err != nil {
 		return err
 	}
+	if !theirs[0].At.IsValid() {
+		return ErrBlocked
+	}
 	for i, x := range batch {
-		x.promoted.actual, x.promoted.received = flow{mine[i].At, theirs[i].At}, uint32(len(token)) //nolint:gosec // short
+		x.conn.actual, x.conn.received = flow{mine[i].At, theirs[i].At}, uint32(len(token)) //nolint:gosec // short
 		listeners[fixedReceiveSize(x.recorded)].expected[theirs[i].At] = func(fd int) { x.file = x.files.Keep(fd) }
 	}
 	for _, l := range listeners {

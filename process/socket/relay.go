@@ -15,7 +15,7 @@ import (
 // pod need not know. Safe for concurrent use.
 type relay struct {
 	sys    *kernel.Sys
-	direct *promotion // of the socket in.from
+	direct *jobConn // of the socket in.from
 
 	mu      sync.Mutex // guards below
 	in, out relayQueue // to and from the process
@@ -170,10 +170,10 @@ func (r *relay) peekUnread(fd int, start uint32) ([]byte, error) {
 
 // captureRelayed completes captureRecv if a relay has the rest of the stream, whose sender may be gone.
 func (e *end) captureRelayed() (err error) {
-	if e.promoted == nil || e.promoted.relay == nil {
+	if e.conn == nil || e.conn.relay == nil {
 		return nil
 	}
-	r := e.promoted.relay
+	r := e.conn.relay
 	r.mu.Lock()
 	ended, next := r.in.ended, r.in.next
 	if r.mu.Unlock(); ended {

@@ -9,16 +9,12 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
-	"github.com/lampause/lampause/process/socket/sockopt"
 )
 
-// Restored are the sockets of an epoch, put back and silent: nothing is sent
-// before Release. It keeps each open; close it before the processes go on.
+// Restored are the sockets of an epoch, put back. It keeps each open; close it before the processes go on.
 type Restored struct {
 	// Notes tell the user what is not as before.
 	Notes []string
@@ -38,31 +34,27 @@ type socket struct {
 	files    *fdstore.Store
 	sys      *kernel.Sys
 	netns    int
-	gen      uint64
 	fresh    bool // made by us, and to be installed
 	flags    int
 	want     *image.TCPEnd // of the record: not changed
 	local    netip.AddrPort
 	remote   netip.AddrPort
 	cookie   uint64 // of the socket as it now is
-	sent     int    // bytes of want.Send (of a tree: want.Recv) written by Release
+	sent     int    // bytes of want.Recv that have been written again
 	released bool
-	known    *sockopt.Known // nil in a tree, where sockets inherit options from listeners
-	tried    bool           // Release has set options
 
 	// Of trees.
 	peer  *socket
 	stand *fdstore.File // our stand-in for an end that no process has
 
-	// Of connections within the job of a Hosted pod.
-	promoted *promotion
+	// Of connections within the job of a pod.
+	conn     *jobConn
 	shutRead bool // it had shut down reading by itself
 }
 
 // Restore puts the TCP sockets of a pod back to what rec says. live is the
 // inventory of the pod's frozen processes, or nil for a pod that is built anew;
-// live sockets of the record stay the same sockets, the others are made new.
-// Live connections that are not in the record are cut silently; the caller closes
+// live listeners of the record stay the same sockets. Live connections that are not kept are reset; the caller closes
 // their descriptors.
 //
 // gen must be the same in all pods of one recovery, and differ between the
@@ -71,10 +63,8 @@ type socket struct {
 // Nothing is undone on failure: live connections are gone then. The call can
 // be repeated with the same record, after a new Scan.
 //
-// Precondition: the record was trimmed; the pod's addresses are up.
-// Expected errors: kernel errors with EADDRNOTAVAIL, ENETUNREACH (address or
-// route missing), EPERM, EMFILE; one that names the connection and says that a
-// buffer is too small.
+// Precondition: the record was trimmed.
+// Expected errors: kernel errors that name the connection; the context's, when another pod does not take part.
 func (s *Streams) Restore(ctx context.Context, rec *Record, live *Set, gen uint64) (_ *Restored, err error) {
 	if live == nil {
 		live = s.newSet()
@@ -86,101 +76,19 @@ func (s *Streams) Restore(ctx context.Context, rec *Record, live *Set, gen uint6
 		}
 	}()
 	if s.queues.discard(); s.local {
-		if err := r.restoreTree(ctx); err != nil {
-			return nil, err
-		}
-		return r, nil
+		err = r.restoreTree(ctx)
+	} else {
+		err = r.restoreHosted(ctx, s.hosted, gen)
 	}
-	if h := s.promoted.onHost(); h != nil {
-		h.udp.Restart(gen)
-		if err := r.restoreHosted(ctx, h, gen); err != nil {
-			return nil, err
-		}
-		return r, nil
-	}
-	if err := errors.Join(s.promoted.giveUp(), live.silence(ctx, rec)); err != nil {
-		return nil, err
-	}
-	var known sockopt.Known
-	for _, e := range rec.Ends {
-		k, err := r.add(e, gen)
-		if err != nil {
-			return nil, err
-		}
-		k.known = &known
-		if l := live.byCookie[e.TCP.Cookie]; l != nil && l.reusable(k) {
-			k.keep(l)
-		}
-	}
-	// Listeners first: a port that connections use can be listened on only if they
-	// all allow it, which connections under repair do.
-	err = inTurn(live.files, where(r.sockets, (*socket).listens), func(k *socket) error {
-		return k.named("listen", k.made(k.listen))
-	})
 	if err != nil {
 		return nil, err
 	}
-	err = eachStowed(ctx, live.files, where(r.sockets, func(k *socket) bool { return !k.listens() }), func(k *socket) error {
-		return k.named("rebuild", k.made(k.build))
-	})
-	if err != nil {
-		return nil, err
-	}
-	s.log.Debug().Int("sockets", len(r.sockets)).Int("fresh", r.fresh()).
-		Int64("size_bytes", rec.Bytes()).Msg("connections put back")
 	return r, nil
 }
 
-func (r *Restored) fresh() (n int) {
-	for _, k := range r.sockets {
-		if k.fresh {
-			n++
-		}
-	}
-	return n
-}
-
-// silence cuts every live connection without a packet, and closes listeners that
-// the record does not have. The sockets stay in repair mode.
-func (set *Set) silence(ctx context.Context, rec *Record) error {
-	wanted := rec.byCookie()
-	return eachStowed(ctx, set.files, set.ends, func(e *end) error {
-		if e.promoted != nil { // stays until Close, and then leaves nothing in the host's kernel
-			return e.sys.SetSockLinger(e.fd(), true, 0)
-		}
-		if e.tcp.State == stateListen {
-			if want := wanted[e.tcp.Cookie]; want != nil && want.State == stateListen {
-				return nil
-			}
-			if err := flush(e.sys, e.fd()); err != nil {
-				return fmt.Errorf("stream: cut %s: %w", e.name(), err)
-			}
-			// Its port may be wanted; repair mode is for closed sockets only.
-			if err := e.sys.Disconnect(e.fd()); err != nil {
-				return fmt.Errorf("stream: cut %s: %w", e.name(), err)
-			}
-		}
-		if err := errors.Join(e.resetOutside(), silence(e.sys, e.fd())); err != nil {
-			return fmt.Errorf("stream: cut %s: %w", e.name(), err)
-		}
-		return nil
-	})
-}
-
-func silence(sys *kernel.Sys, fd int) error {
-	if err := sys.TCPRepair(fd); err != nil {
-		return err
-	}
-	if err := sys.Disconnect(fd); err != nil {
-		return err
-	}
-	_, err := sys.SockInt(fd, unix.SOL_SOCKET, unix.SO_ERROR) // reading clears it
-	return err
-}
-
 // add enters an end of the record. It has no socket yet.
-func (r *Restored) add(e End, gen uint64) (*socket, error) {
-	k := &socket{files: r.live.files, sys: r.streams.sys, netns: r.streams.netns, gen: gen, fresh: true, flags: e.Flags, want: e.TCP}
+func (r *Restored) add(e End) (*socket, error) {
+	k := &socket{files: r.live.files, sys: r.streams.sys, netns: r.streams.netns, fresh: true, flags: e.Flags, want: e.TCP}
 	r.sockets, r.byOld[e.TCP.Cookie] = append(r.sockets, k), k
 	return k, k.named("parse", k.parse())
 }
@@ -200,23 +108,13 @@ func (k *socket) made(next func() error) error {
 
 func (k *socket) listens() bool { return k.want.State == stateListen }
 
-// reusable reports whether a live socket can be put back to the state of k. A listener always stays a listener, a
-// connection never becomes one, bind(2) cannot be undone, and a socket cannot leave the hosts' network.
-func (e *end) reusable(k *socket) bool {
-	if !k.connected() && !k.listens() {
-		return e.promoted == nil && k.suits(e)
-	}
-	return e.promoted == nil && (e.tcp.State == stateListen) == k.listens() && e.tcp.Family == k.want.Family
-}
-
 func (k *socket) parse() (err error) {
 	if k.local, err = parseAddr(k.want.Family, k.want.Local); err != nil {
 		return err
 	}
 	switch {
 	case k.over():
-		// The address of the other end is no longer known. Any address will do: no packet from it is let
-		// in.
+		// The address of the other end is no longer known. Any address will do.
 		k.remote = netip.AddrPortFrom(k.local.Addr(), uint16(k.want.Cookie%standIns)+1)
 	case k.connected():
 		k.remote, err = parseAddr(k.want.Family, k.want.Remote)
@@ -285,6 +183,5 @@ func (r *Restored) Record() *Record {
 	return now
 }
 
-// Close closes all duplicates. A new socket that was not installed disappears without a packet. It
-// may be called again.
+// Close closes all duplicates. It may be called again.
 func (r *Restored) Close() error { return r.live.Close() }

@@ -33,7 +33,6 @@ type Set struct {
 	slots     []Slot
 	bySlot    map[[2]int]uint64 // by pid and descriptor
 	obstacles []Obstacle
-	made      []int // other descriptors to close: see Settle
 
 	optionMaps sync.Map // ownOptions -> map[string]int
 }
@@ -59,9 +58,8 @@ type end struct {
 	outside  netip.AddrPort // the other end, when that is outside of the job; see part
 	external bool           // likewise, but also while the connection is being set up
 
-	promoted *promotion // nil for a socket of the pod's network
-	pinned   bool       // see Set.Pin
-	greeting bool       // see promotions.awaitsGreeting
+	conn   *jobConn // nil unless it is a pod's, and connected within the job
+	pinned bool     // see Set.Pin
 
 	// Of trees; see NewTree.
 	peer     *end
@@ -116,12 +114,8 @@ func (s *Streams) scan(ctx context.Context, procs []Process, whole bool) (_ *Set
 	set.index(places)
 	if s.local {
 		err = set.join()
-	}
-	if err == nil {
-		err = s.promoted.follow(set)
-	}
-	if err == nil && whole {
-		s.promoted.choose(set)
+	} else {
+		err = s.hosted.follow(set)
 	}
 	for _, e := range set.ends {
 		set.report(e)
@@ -133,16 +127,15 @@ func (s *Streams) scan(ctx context.Context, procs []Process, whole bool) (_ *Set
 func (s *Streams) describeEnd(e *end, whole bool, known *sockopt.Known) error {
 	is, err := e.identify()
 	if is && err == nil {
-		e.promoted = s.promoted.find(e.tcp.Cookie)
+		e.conn = s.hosted.find(e.tcp.Cookie)
 		err = e.describe()
-		s.promoted.onHost().rename(e)
+		s.hosted.rename(e)
 	}
 	if is && err == nil && whole {
 		err = e.describeOptions(known)
 	}
 	if is && err == nil {
 		err = cmp.Or(e.noteOver(), s.part(e))
-		e.greeting = whole && s.promoted.awaitsGreeting(e)
 	}
 	if err != nil {
 		return fmt.Errorf("stream: scan rank %d descriptor %d: %w", e.rank, e.at, err)
@@ -418,11 +411,6 @@ func (set *Set) At(pid, fd int) (cookie uint64, ok bool) {
 
 // Close closes the duplicates. It may be called again.
 func (set *Set) Close() error {
-	errs := []error{set.files.Close()}
-	for _, fd := range set.made {
-		errs = append(errs, set.streams.sys.Close(fd))
-	}
-	set.made = nil
-	set.streams.queues.thaw()
-	return errors.Join(errs...)
+	defer set.streams.queues.thaw()
+	return set.files.Close()
 }

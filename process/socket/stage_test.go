@@ -1,6 +1,7 @@
 package socket
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"os"
@@ -11,10 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel"
-	"github.com/lampause/lampause/job"
 )
 
-// stage is a pod whose sockets are this process's own: quick to bring into
+// stage is a machine whose sockets are this process's own: quick to bring into
 // rare states.
 type stage struct {
 	t    testing.TB
@@ -30,8 +30,10 @@ func newStage(t testing.TB) *stage {
 }
 
 func stageIn(t testing.TB, h *hub) *stage {
-	t.Helper()
-	ns := h.pod(t, "10.9.0.1", "02:00:00:00:00:01")
+	return stageOn(t, h.pod(t, "10.9.0.1", "02:00:00:00:00:01"))
+}
+
+func stageOn(t testing.TB, ns *netns) *stage {
 	s := &stage{t: t, ns: ns, sys: kernel.New(nil), port: 5000, open: map[int]bool{}}
 	t.Cleanup(func() {
 		for fd := range s.open {
@@ -86,55 +88,8 @@ func (s *stage) pair(l int) (a, b int) {
 
 func (s *stage) procs() []Process { return []Process{{PID: os.Getpid(), Rank: 0}} }
 
-// streams returns the package under test. This process is not frozen, so it sees only the descriptors of
-// the stage: others come and go during a scan.
-func (s *stage) streams(hook kernel.Hook) *Streams {
-	st := s.ns.streams(s.t, hook)
-	st.listFDs = func(int) ([]int, error) { return slices.Sorted(maps.Keys(s.open)), nil }
-	return st
-}
-
-// capture takes a checkpoint of all sockets of the stage.
-func (s *stage) capture(st *Streams) (*Record, error) {
-	ctx := testCtx(s.t)
-	set, err := st.Scan(ctx, s.procs())
-	if err != nil {
-		return nil, err
-	}
-	defer func() { must(s.t, set.Close()) }()
-	if err := set.Refusal(); err != nil {
-		return nil, err
-	}
-	if err := set.CaptureSend(ctx); err != nil {
-		return nil, err
-	}
-	if err := set.CaptureRecv(ctx); err != nil {
-		return nil, err
-	}
-	rec, err := set.Record()
-	if err != nil {
-		return nil, err
-	}
-	peers, err := Pair(map[job.PodIndex][]Mark{0: set.Marks()})
-	if err != nil {
-		return nil, err
-	}
-	return rec, rec.Trim(peers[0])
-}
-
-// back restores rec in place and releases it.
-func (s *stage) back(st *Streams, rec *Record, gen uint64) error {
-	ctx := testCtx(s.t)
-	live, err := st.ScanForRestore(ctx, s.procs())
-	if err != nil {
-		return err
-	}
-	r, err := st.Restore(ctx, rec, live, gen)
-	if err != nil {
-		return errors.Join(err, live.Close())
-	}
-	return errors.Join(r.Release(ctx), r.Close())
-}
+// listFDs lists only the descriptors of the stage. This process is not frozen, so others come and go during a scan.
+func (s *stage) listFDs(int) ([]int, error) { return slices.Sorted(maps.Keys(s.open)), nil }
 
 func (s *stage) write(fd int, text string) {
 	s.t.Helper()
@@ -194,5 +149,24 @@ func (s *stage) arrives(fd, n int) {
 		if time.Now().After(limit) {
 			s.t.Fatalf("%d of %d bytes arrive", have, n)
 		}
+	}
+}
+
+func testCtx(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		var r *Refusal
+		if errors.As(err, &r) {
+			for _, o := range r.Obstacles {
+				t.Log(o)
+			}
+		}
+		t.Fatal(err)
 	}
 }

@@ -3,8 +3,6 @@ package socket
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net/netip"
 	"runtime"
 	"slices"
 
@@ -18,28 +16,23 @@ import (
 	"github.com/lampause/lampause/process/ptrace"
 )
 
-// Streams works on the connections of one pod. Its only state is the connections that it has
-// promoted.
+// Streams works on the connections of one pod, or of one tree of processes.
 type Streams struct {
 	sys   *kernel.Sys
-	netns int
-	local bool // both ends of every connection are here: no privilege needed
-	job   netip.Prefix
+	netns int  // in which sockets are made; negative for the caller's
+	local bool // of a tree: both ends of every connection are here
 	log   zerolog.Logger
 
 	resets bool // see Resetting
 
 	listFDs func(pid int) ([]int, error) // the descriptors that Scan looks at; all must stay open meanwhile
 
-	promoted *promotions // nil unless Over
-	queues   *Queues     // nil unless WithQueues
+	hosted *Hosted // nil for a tree
+	queues *Queues // nil before UseQueues
 }
 
-// New returns the Streams of a pod. netns is a descriptor of the pod's network
-// namespace, for new sockets; it stays the caller's and must stay open. A
-// negative netns means that the caller itself lives in that namespace.
-func New(sys *kernel.Sys, netns int, log zerolog.Logger) *Streams {
-	return &Streams{sys: sys, netns: netns, listFDs: procfs.FDs, log: log.With().Str("component", "stream").Logger()}
+func newStreams(sys *kernel.Sys, log zerolog.Logger) *Streams {
+	return &Streams{sys: sys, netns: -1, listFDs: procfs.FDs, log: log.With().Str("component", "stream").Logger()}
 }
 
 // Process is a frozen process of the pod.
@@ -65,23 +58,6 @@ type Slot struct {
 	PID    int // as in Process
 	FD     int
 	Cookie uint64
-
-	CloExec bool // only Set.Slots sets it
-}
-
-// Forget makes the kernel drop every connection of the pod's namespace. It is for the end of a pod:
-// closed connections with unacknowledged bytes would otherwise linger for minutes, holding their
-// memory and the namespace.
-//
-// Expected errors: kernel errors with EPERM, EOPNOTSUPP (a kernel without
-// CONFIG_INET_DIAG_DESTROY).
-func (s *Streams) Forget() error {
-	n, err := s.sys.TCPDestroyAll(s.netns)
-	if err != nil {
-		return fmt.Errorf("stream: forget connections: %w", err)
-	}
-	s.log.Debug().Int("connections", n).Msg("connections forgotten")
-	return nil
 }
 
 // The number of connections that justifies one core: below twice that, distributing the work costs

@@ -24,6 +24,7 @@ type transfer struct {
 	readAt  uint32 // position of the next byte that the process reads
 	writeAt uint32 // and of the next that it writes
 	awaited int    // bytes to receive from a peer that has shut down writing, and so cannot write them again
+	joined  bool   // the daemons have made the connection, so its options are not those of a new socket
 	asked   int    // bytes for which the receive buffer was last grown
 
 	replacement *replacement // nil while the process keeps its socket
@@ -32,7 +33,7 @@ type transfer struct {
 // replacement is a socket that a process gets in place of another.
 type replacement struct {
 	held
-	*promotion
+	*jobConn
 	cookie uint64
 }
 
@@ -45,7 +46,7 @@ const (
 // fill writes the bytes of a batch, in rounds that both pods take together. Where the bytes do not fit, the receive buffer
 // grows, then the send buffer, and last the receiver gets a relay.
 func (t *talk) fill(ctx context.Context, batch []*transfer) error {
-	h := t.set.streams.promoted.hosted
+	h := t.set.streams.hosted
 	for idle, before, lifting := 0, -1, false; ; lifting = lifting || idle >= idleBeforeLifting {
 		mine := make([]struct{ Unwritten, Awaited int }, len(batch))
 		for i, x := range batch {
@@ -80,11 +81,11 @@ func (t *talk) fill(ctx context.Context, batch []*transfer) error {
 }
 
 // current returns the socket that the process will have.
-func (x *transfer) current() (fd int, p *promotion) {
+func (x *transfer) current() (fd int, p *jobConn) {
 	if x.replacement != nil {
-		return x.replacement.fd(), x.replacement.promotion
+		return x.replacement.fd(), x.replacement.jobConn
 	}
-	return x.fd(), x.promoted
+	return x.fd(), x.conn
 }
 
 // countAwaited returns how many of the awaited bytes have not arrived.
@@ -176,10 +177,10 @@ func (x *transfer) startRelay(h *Hosted, more int) error {
 	if err != nil {
 		return errors.Join(dupErr, err, sys.Close(near), sys.Close(far))
 	}
-	p := x.replacement.promotion
+	p := x.replacement.jobConn
 	p.sent, p.received = h.syn-x.writeAt, -x.readAt
 	p.relay = &relay{
-		sys: sys, direct: x.promoted,
+		sys: sys, direct: x.conn,
 		in: relayQueue{from: far, to: near, next: x.readAt, extra: more}, out: relayQueue{from: near, to: far, next: x.writeAt},
 	}
 	go p.relay.run() // ends with either connection
@@ -188,10 +189,10 @@ func (x *transfer) startRelay(h *Hosted, more int) error {
 
 // prepareReplacement makes a connected socket the replacement of the end. It takes ownership of fd.
 func (x *transfer) prepareReplacement(h *Hosted, fd int, want *image.TCPEnd) (err error) {
-	r := &replacement{held: held{x.files.Keep(fd)}, promotion: newPromotion(*want, flow{x.local, x.remote})}
+	r := &replacement{held: held{x.files.Keep(fd)}, jobConn: newJobConn(*want, flow{x.local, x.remote})}
 	x.replacement = r
 	if r.actual, err = addressesOf(x.sys, fd); err == nil {
-		r.cookie, err = h.buffers.configure(fd, r.promotion, End{Flags: x.flags, TCP: want}, nil)
+		r.cookie, err = h.buffers.configure(fd, r.jobConn, End{Flags: x.flags, TCP: want}, nil)
 	}
 	return err
 }

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
@@ -34,18 +33,8 @@ func limitBuffers(t *testing.T, receive, send int) {
 // usualPod is a hostedPod under the usual net.core.wmem_max.
 func usualPod(t *testing.T) *hostedPod {
 	p := newHostedPod(t)
-	p.buffers.sendMost = min(p.buffers.sendMost, defaultRoom)
+	p.buffers.sendMost = min(p.buffers.sendMost, 2*212992)
 	return p
-}
-
-// replace implements Settling.Replace.
-func (p *hostedPod) replace(_ context.Context, sockets map[uint64]int) (err error) {
-	for _, fd := range p.fds {
-		if cookie, _ := p.sys.SockCookie(fd); sockets[cookie] > 0 {
-			err = errors.Join(err, unix.Dup3(sockets[cookie], fd, unix.O_CLOEXEC))
-		}
-	}
-	return err
 }
 
 // rebuild takes two checkpoints, and returns a pod that has the second one's sockets in the same order.
@@ -190,21 +179,21 @@ func TestHostedShrunkReceiver(t *testing.T) {
 
 // A connection that no process has accepted can get a relay, too.
 func TestQueuedConnectionWithoutRoom(t *testing.T) {
-	inBothNetworks(t, func(t *testing.T, p *queuePod) {
-		listener := p.listen()
-		must(t, p.sys.SetSockInt(listener, unix.SOL_SOCKET, unix.SO_RCVBUF, 65536))
-		client, sent := p.dial(), counting(0, 400000)
-		_, err := sendAll(testCtx(t), p.sys, client, sent)
-		must(t, errors.Join(err, p.sys.Shutdown(client, unix.SHUT_WR)))
-		for range 2 {
-			if rec, err := p.checkpoint(); err != nil || rec.Bytes() != int64(len(sent)) {
-				t.Fatalf("the record lacks bytes: %v", err)
-			}
+	p := newQueuePod(t)
+	listener := p.listener()
+	must(t, p.sys.SetSockInt(listener, unix.SOL_SOCKET, unix.SO_RCVBUF, 65536))
+	client, sent := p.dial(), make([]byte, 400000)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(sent)
+	_, err := sendAll(testCtx(t), p.sys, client, sent)
+	must(t, errors.Join(err, p.sys.Shutdown(client, unix.SHUT_WR)))
+	for range 2 {
+		if rec, err := p.capture(); err != nil || rec.Bytes() != int64(len(sent)) {
+			t.Fatalf("the record lacks bytes: %v", err)
 		}
-		server := p.accept(listener)
-		p.expect(server, string(sent))
-		p.expectEnd(server)
-	})
+	}
+	server := p.accept(listener)
+	p.expect(server, string(sent))
+	p.expectEnd(server)
 }
 
 // meetingPoint makes the authenticated connections between the pods of a test.
@@ -261,10 +250,10 @@ func TestHostedRestoreInBatches(t *testing.T) {
 	var was unix.Rlimit
 	must(t, errors.Join(unix.Getrlimit(unix.RLIMIT_NOFILE, &was), unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 256, Max: was.Max})))
 	for pod := range pods { // each takes its share of that limit
-		s, h, err := New(kernel.New(nil), -1, zerolog.Nop()).OnHost(address(pod), meetingPod{point, address(pod)}, nil, nil)
+		h, err := NewHosted(PodConfig{Sys: kernel.New(nil), Self: address(pod), Hosts: meetingPod{point, address(pod)}})
 		must(t, err)
 		h.At(loopback())
-		live[pod] = s.newSet()
+		live[pod] = h.Streams().newSet()
 		t.Cleanup(func() { must(t, live[pod].Close()) })
 	}
 	must(t, unix.Setrlimit(unix.RLIMIT_NOFILE, &was))

@@ -13,8 +13,7 @@ import (
 )
 
 // NewTree returns Streams for the processes of one tree that live in the caller's
-// network namespace. It needs no privilege: as both ends of every connection are
-// at hand, it does without repair mode, which takes CAP_NET_ADMIN. Unread bytes
+// network namespace. Both ends of every connection are at hand. Unread bytes
 // are peeked at; those that the receiver has no room for are read and written
 // again. Connections come back by connecting.
 //
@@ -22,7 +21,7 @@ import (
 // closed; but see Resetting. A Set of such Streams needs no Trim, and its Record needs no marks of
 // others.
 func NewTree(sys *kernel.Sys, log zerolog.Logger) *Streams {
-	s := New(sys, -1, log)
+	s := newStreams(sys, log)
 	s.local = true
 	return s
 }

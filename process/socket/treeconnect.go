@@ -210,7 +210,7 @@ func (c *connector) tryClient(ctx context.Context, k *socket, to netip.AddrPort,
 	if k.over() || k.local.Port() == 0 {
 		return nil // the address of the other end is forgotten
 	}
-	return k.verifyLocal(true)
+	return k.verifyLocal()
 }
 
 // choosePort gives k its old address in the same way as it first got it: a port that the kernel had

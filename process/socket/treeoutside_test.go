@@ -19,8 +19,9 @@ import (
 
 // captureTree takes a checkpoint of the stage's sockets as those of a tree.
 func captureTree(s *stage, resetting bool) (*Record, error) {
-	st := s.streams(nil)
-	st.local, st.resets = true, resetting
+	st := NewTree(nil, zerolog.Nop())
+	st.listFDs, st.resets = s.listFDs, resetting
+	st.netns = int(s.ns.file.Fd())
 	ctx := testCtx(s.t)
 	set, err := st.Scan(ctx, s.procs())
 	must(s.t, err)
@@ -133,26 +134,6 @@ func TestTreeConnectingToOutside(t *testing.T) {
 	}
 }
 
-// A server's reset stays an error in a pod, although unread bytes precede it.
-func TestResetFromOutside(t *testing.T) {
-	h := newHub(t)
-	s := stageIn(t, h)
-	st := s.streams(nil).Within(netip.MustParsePrefix("10.9.0.1/32"))
-	fd, srv := outsideOf(t, h, s)
-	srv.do(func(end int) {
-		s.write(end, "a part")
-		s.arrives(fd, 6)
-		must(t, s.sys.Disconnect(end))
-	})
-	waitState(t, s, fd, stateClose)
-	rec, err := s.capture(st)
-	must(t, err)
-	fd, _, _ = s.anew(st, rec, fd)
-	if _, err := receive(fd, make([]byte, 10)); !errors.Is(err, unix.ECONNRESET) {
-		t.Errorf("read: %v, want a reset", err)
-	}
-}
-
 // A restore waits for a port that a socket without SO_REUSEADDR holds, as one in TIME_WAIT does.
 func TestTreeWaitsForPort(t *testing.T) {
 	restoreHere(t, &Record{}, nil)
@@ -202,4 +183,54 @@ func TestUDPClientOnAnotherMachine(t *testing.T) {
 	if at.String() != "10.9.0.1:40000" || len(differences) > 0 {
 		t.Errorf("address %v, differences %q", at, differences)
 	}
+}
+
+// server is the other end of a connection, in another namespace. While it is away it is in
+// no process: on its way through a unix socket.
+type server struct {
+	s   *stage
+	way [2]int
+}
+
+// outsideOf connects a stage to a server.
+func outsideOf(t *testing.T, h *hub, s *stage) (fd int, srv *server) {
+	t.Helper()
+	ns := h.pod(t, "10.9.0.2", "02:00:00:00:00:02")
+	l, err := s.sys.Socket(int(ns.file.Fd()), unix.AF_INET)
+	must(t, err)
+	at := &unix.SockaddrInet4{Port: 7, Addr: [4]byte{10, 9, 0, 2}}
+	must(t, s.sys.Bind(l, at))
+	must(t, s.sys.Listen(l, 1))
+	fd = s.socket()
+	must(t, s.sys.Connect(fd, at))
+	end, _, err := unix.Accept4(l, unix.SOCK_CLOEXEC)
+	must(t, err)
+	must(t, unix.Close(l))
+	srv = &server{s: s}
+	srv.way, err = kernel.New(nil).SocketPair(unix.SOCK_DGRAM)
+	must(t, err)
+	s.own(srv.way[0])
+	s.own(srv.way[1])
+	srv.leave(end)
+	return fd, srv
+}
+
+func (v *server) leave(end int) {
+	v.s.t.Helper()
+	must(v.s.t, unix.Sendmsg(v.way[0], []byte{0}, unix.UnixRights(end), nil, 0))
+	must(v.s.t, unix.Close(end))
+}
+
+// do has the server do something.
+func (v *server) do(f func(end int)) {
+	v.s.t.Helper()
+	oob := make([]byte, unix.CmsgSpace(4))
+	_, n, _, _, err := unix.Recvmsg(v.way[1], make([]byte, 1), oob, unix.MSG_CMSG_CLOEXEC)
+	must(v.s.t, err)
+	m, err := unix.ParseSocketControlMessage(oob[:n])
+	must(v.s.t, err)
+	fds, err := unix.ParseUnixRights(&m[0])
+	must(v.s.t, err)
+	f(fds[0])
+	v.leave(fds[0])
 }

@@ -25,7 +25,7 @@ const (
 func (r *Restored) restoreTree(ctx context.Context) error {
 	r.began = time.Now()
 	for _, e := range r.rec.Ends {
-		if _, err := r.add(e, 0); err != nil {
+		if _, err := r.add(e); err != nil {
 			return err
 		}
 	}
@@ -54,7 +54,7 @@ func (r *Restored) restoreTree(ctx context.Context) error {
 	if err := r.connectAll(ctx); err != nil {
 		return err
 	}
-	r.streams.log.Debug().Int("sockets", len(r.sockets)).Int("fresh", r.fresh()).
+	r.streams.log.Debug().Int("sockets", len(r.sockets)).
 		Int64("size_bytes", r.rec.Bytes()).Msg("connections of a tree put back")
 	return nil
 }

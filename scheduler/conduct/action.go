@@ -27,7 +27,7 @@ type Propose struct {
 // Spec.Restore, the ranks. Done when all of these are up. A Failure with an Exit
 // says that the program cannot be started anywhere. StartPod succeeds at once when
 // a supervisor of the same incarnation is there already; one of an older
-// incarnation is killed first. The driver fills in the directories and LinkReady
+// incarnation is killed first. The driver fills in the directories and DaemonPort
 // of Spec.
 type StartPod struct {
 	Ref     Ref

@@ -7,7 +7,7 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// blame tells the cause of a failure from its consequences. In the hosts' network, programs can see the death of another
+// blame tells the cause of a failure from its consequences. Programs can see the death of another
 // node, and fail, before the leader knows of it.
 type blame struct {
 	c        *conductor
@@ -20,7 +20,7 @@ type blame struct {
 // detection of a dead node, whose recovery voids the failure.
 func (b *blame) awaitPods() bool {
 	c := b.c
-	if !c.j.Spec.InHostNetwork() || len(c.j.Pods) < 2 || len(b.vanished) > 0 {
+	if len(c.j.Pods) < 2 || len(b.vanished) > 0 {
 		return false
 	}
 	if !b.asked {
@@ -43,7 +43,6 @@ func (b *blame) awaitPods() bool {
 func (b *blame) dropConsequences() {
 	c := b.c
 	switch killed := slices.DeleteFunc(slices.Clone(c.bad), func(r job.Rank) bool { return !c.killed(c.exits[r]) }); {
-	case !c.j.Spec.InHostNetwork():
 	case len(b.vanished) > 0:
 		c.gone, c.bad = slices.Clone(b.vanished), nil
 	case len(killed) > 0:

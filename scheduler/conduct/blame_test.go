@@ -1,7 +1,6 @@
 package conduct
 
 import (
-	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -11,13 +10,13 @@ import (
 	"github.com/lampause/lampause/scheduler"
 )
 
-func newWatchedOnHosts(t *testing.T) *watched {
+func newWatchedWaiting(t *testing.T) *watched {
 	w := newWatched(t, 1, func(s *job.Spec) { s.NoSpare = job.NoSpareWait })
-	w.job().Spec.HostAddresses = []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")}
+	w.mute = true
 	return w
 }
 
-// In the hosts' network a rank fails on n1, and the leader learns much later what has happened on n2.
+// A rank fails on n1, and the leader learns much later what has happened on n2.
 func TestFailureWaitsForAllPods(t *testing.T) {
 	answer := func(w *watched) {
 		for _, a := range actionsOf[AskSilence](w.acts) {
@@ -34,7 +33,7 @@ func TestFailureWaitsForAllPods(t *testing.T) {
 		"rank":           {func(w *watched) { w.report("n2", 1, 1, 1, job.Exit{Rank: 2, Signal: sigkill}); answer(w) }, "recover [1] killed"},
 		"node":           {func(w *watched) { w.tell(Evidence{Node: scheduler.NodeRef{Node: "n2", Boot: 1}}) }, "dead [{n2 1}]"},
 	} {
-		w := newWatchedOnHosts(t)
+		w := newWatchedWaiting(t)
 		w.report("n1", 0, 1, 1, job.Exit{Rank: 0, Code: 1})
 		w.until(w.now + w.l.cfg.Silence)
 		c.later(w)
@@ -48,7 +47,7 @@ func TestFailureWaitsForAllPods(t *testing.T) {
 }
 
 func TestReplacedPodEndsWithoutSpare(t *testing.T) {
-	w := newWatchedOnHosts(t)
+	w := newWatchedWaiting(t)
 	if refused := w.log(scheduler.Command{Recover: &scheduler.Recover{Job: 1, Incarnation: 1, Pods: []job.PodIndex{0}, Why: scheduler.WhyKilled}}); refused != nil {
 		t.Fatal(refused)
 	}

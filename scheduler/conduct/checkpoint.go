@@ -19,33 +19,32 @@ import (
 // in their checkpoints are prepared (consent.go), and pair is left out if the sums of the pods' connections cancel.
 // Any failure abandons the checkpoint without harm to the ranks.
 type checkpoint struct {
-	scope    *scope
-	move     *move // of which this is the live epoch; nil for a checkpoint
-	attempt  uint64
-	epoch    job.Epoch     // 0 until the log gave it a number
-	phase    podapi.Op     // the op under way
-	frozen   bool          // between freeze and resume
-	froze    time.Duration // when the freeze began
-	begun    time.Duration
-	stepped  time.Duration // when the op under way began
-	wrote    time.Duration
-	sum      uint64 // of podapi.PhaseReply.Sum; 0 if the ends of all connections match
-	images   map[job.PodIndex]*imageCopies
-	memory   int64 // of all pods
-	full     bool  // a node has no room for an image
-	held     bool  // the ranks of a pod wait for its image
-	unread   bool  // pods leave the read-back of their images to the receivers of replicas
-	late     bool  // the user was told that the images are late
-	left     int   // pods whose image is not on enough nodes yet
-	times    map[string]float64
-	stallMS  float64
-	stoodMS  float64 // the part of it for which the slowest pod waited for its image
-	bytes    int64
-	backing  string // how the pod with the most memory kept it
-	kept     int64  // the size of that pod's memory
-	copies   int64  // memory that copies take on all nodes
-	promoted int    // ends of connections that are on the hosts' own network
-	verbs    []Verb // waiting for this checkpoint
+	scope   *scope
+	move    *move // of which this is the live epoch; nil for a checkpoint
+	attempt uint64
+	epoch   job.Epoch     // 0 until the log gave it a number
+	phase   podapi.Op     // the op under way
+	frozen  bool          // between freeze and resume
+	froze   time.Duration // when the freeze began
+	begun   time.Duration
+	stepped time.Duration // when the op under way began
+	wrote   time.Duration
+	sum     uint64 // of podapi.PhaseReply.Sum; 0 if the ends of all connections match
+	images  map[job.PodIndex]*imageCopies
+	memory  int64 // of all pods
+	full    bool  // a node has no room for an image
+	held    bool  // the ranks of a pod wait for its image
+	unread  bool  // pods leave the read-back of their images to the receivers of replicas
+	late    bool  // the user was told that the images are late
+	left    int   // pods whose image is not on enough nodes yet
+	times   map[string]float64
+	stallMS float64
+	stoodMS float64 // the part of it for which the slowest pod waited for its image
+	bytes   int64
+	backing string // how the pod with the most memory kept it
+	kept    int64  // the size of that pod's memory
+	copies  int64  // memory that copies take on all nodes
+	verbs   []Verb // waiting for this checkpoint
 
 	disks   disks
 	meter   *meter
@@ -71,9 +70,6 @@ func (c *conductor) planCheckpoint(from time.Duration) {
 	c.schedule.at = 0
 	if i := c.pace.interval(); i > 0 {
 		c.schedule.at = from + i
-	}
-	if c.promotion.due {
-		c.schedule.at = min(max(c.schedule.at, c.l.now+c.l.cfg.CkptRetry), c.promotionAt())
 	}
 	if c.unproven() {
 		c.schedule.at = c.l.now + c.l.cfg.CkptRetry
@@ -237,15 +233,9 @@ func (c *conductor) resume(r *checkpoint) {
 	if last {
 		c.suspend.afterLast, c.suspend.now, c.suspend.ever = true, true, true
 	}
-	promote := !last && c.mayPromote()
-	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Promote, q.Suspended = promote, last }
-	count := func(_ job.PodIndex, rep *podapi.PhaseReply) {
-		r.promoted, r.held = r.promoted+rep.Promoted, r.held || rep.Held
-	}
+	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Suspended = last }
+	count := func(_ job.PodIndex, rep *podapi.PhaseReply) { r.held = r.held || rep.Held }
 	c.step(r, podapi.OpResume, c.l.cfg.FreezeMax, fill, count, func() {
-		if promote {
-			c.promotionPermitted(r)
-		}
 		r.frozen = false
 		r.stallMS = ms(c.l.now - r.froze)
 		c.freezeAt[r.epoch] = r.froze
@@ -300,7 +290,7 @@ func (c *conductor) imageDone(r *checkpoint) {
 	r.times["write"] = ms(c.l.now - r.wrote)
 	cmd := scheduler.Commit{
 		Job: c.id, Incarnation: c.inc, Epoch: r.epoch, StallMS: r.stallMS, TimesMS: r.times,
-		Backing: r.backing, Copies: r.copies, Promoted: r.promoted / 2,
+		Backing: r.backing, Copies: r.copies,
 	}
 	digests := map[job.PodIndex]string{}
 	for p := range c.j.Pods {

@@ -276,6 +276,7 @@ func TestCopies(t *testing.T) {
 	}
 	s = newStepped(t, 1, nil)
 	s.lose()
+	s.answer(Done{}, "stop 0")
 	if a := s.find("copy 1").(Copy); !a.Urgent || a.Timeout != s.l.cfg.RestoreMax || a.To != "n3" { //nolint:errcheck,forcetypeassert // by its name
 		t.Errorf("%+v", a)
 	}

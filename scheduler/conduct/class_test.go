@@ -274,7 +274,8 @@ func TestYieldThatCannotBeSaved(t *testing.T) {
 func TestYieldDuringARecovery(t *testing.T) {
 	s := newStepped(t, 1, nil)
 	s.lose()
-	s.answer(Done{}, "kill 1", "start 1", "load 1", "copy 1", "restore 1", "stop 0")
+	s.rebuild()
+	s.answer(Done{}, "restore 1")
 	if r := s.log(scheduler.Command{Submit: &scheduler.Submit{Spec: func() job.Spec { u := urgentSpec(); u.PPN = 1; return u }()}}); r != nil {
 		t.Fatal(r)
 	}

@@ -86,7 +86,6 @@ type conductor struct {
 	silence    silence
 	headway    headway
 
-	promotion  promotion
 	asks       map[job.PodIndex]bool // pods with programs that take part in their checkpoints
 	closing    closing
 	freezeAt   map[job.Epoch]time.Duration // when the freeze of each epoch began

@@ -38,7 +38,7 @@ func TestTheEchoOfAKillIsHeardFirst(t *testing.T) {
 				w.report("n2", 1, 1, 1, job.Exit{Rank: 2, Signal: sigkill})
 			}
 			w.until(start + w.l.cfg.CrashMax + time.Second)
-			want := "recover [0 1] killed"
+			want := "recover [1] killed"
 			if !back {
 				want = "end 15"
 			}

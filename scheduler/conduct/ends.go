@@ -16,7 +16,7 @@ import (
 func (c *conductor) forgetEnds() {
 	c.exits, c.bad, c.gone, c.why, c.goneWhy, c.hold = map[job.Rank]job.Exit{}, nil, nil, "", "", 0
 	c.alien, c.silence.said, c.blame = map[job.Rank]string{}, nil, blame{c: c}
-	c.promotion.torn, c.overruns, c.findings, c.noInput = false, nil, nil, ""
+	c.overruns, c.findings, c.noInput = nil, nil, ""
 }
 
 // report takes an event of a pod's stream.
@@ -48,9 +48,7 @@ func (c *conductor) report(ev PodReport) {
 			c.exited(*ev.Event.Exit)
 		}
 	case "torn":
-		c.tornPod(ev)
-	case "connected":
-		c.mpiConnected()
+		c.podGone(PodGone{Job: c.id, Pod: ev.Pod, Node: ev.Node, Text: ev.Event.Text}, true) // a recovery from the death of another node comes first
 	case "overrun":
 		if o := ev.Event.Overrun; o != nil && !slices.ContainsFunc(c.overruns, func(p job.Overrun) bool { return p.ID == o.ID }) {
 			c.overruns = append(c.overruns, *o)
@@ -228,7 +226,7 @@ func (c *conductor) verdict() {
 	}
 	slices.Sort(lost)
 	safe := c.j.Newest() != nil && c.j.Spec.OnFailure != job.OnFailureAbort
-	text := c.lossText() + c.countTear()
+	text := c.lossText()
 	switch {
 	case killed && (safe || c.j.StartsAgainIfKilled()):
 		c.redo(scheduler.Recover{Pods: lost, Why: scheduler.WhyKilled, Cause: text})

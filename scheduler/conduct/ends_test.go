@@ -27,6 +27,8 @@ type watched struct {
 	acts   []Action            // all, newest last
 	refuse func(Action) *apierror.Error
 
+	mute bool // pods do not answer AskSilence
+
 	deathAt []time.Duration // when deaths were proposed
 }
 
@@ -102,6 +104,11 @@ func (w *watched) tell(ev Event) {
 			d = Done{Ref: a.Ref}
 		case Seal:
 			d = Done{Ref: a.Ref}
+		case AskSilence:
+			if !w.mute {
+				w.tell(Done{Ref: a.Ref})
+			}
+			continue
 		default:
 			continue
 		}
@@ -183,7 +190,7 @@ func TestEndsOfRanks(t *testing.T) {
 		"crash, then killed":      {1, nil, []job.Exit{crash, {Rank: 3, Signal: sigkill}}, "recover [1] killed", ""}, // the echo came first
 		"crash of two":            {1, nil, []job.Exit{crash, {Rank: 3, Code: 1}}, "end 139", "(and 1 more ranks)"},
 		"killed, then crash":      {1, nil, []job.Exit{{Rank: 3, Signal: sigkill}, crash}, "recover [1] killed", ""},
-		"killed, a peer fails":    {1, nil, []job.Exit{{Rank: 3, Signal: sigkill}, {Rank: 0, Code: 15}}, "recover [0 1] killed", ""},
+		"killed, a peer fails":    {1, nil, []job.Exit{{Rank: 3, Signal: sigkill}, {Rank: 0, Code: 15}}, "recover [1] killed", ""},
 		"status":                  {1, nil, []job.Exit{{Rank: 1, Code: 7}}, "end 7", "rank 1 on n1 exited with status 7"},
 		"crash, with a retry":     {1, func(s *job.Spec) { s.CrashRetries = 1 }, []job.Exit{crash}, "recover [1] crash", ""},
 		"retry, no checkpoint":    {0, func(s *job.Spec) { s.CrashRetries = 1 }, []job.Exit{crash}, "end 139", ""},
@@ -492,7 +499,7 @@ func TestLaunchThatLosesAPod(t *testing.T) {
 // A pod vanishes and its peers fail. The leader who was told of the pod is lost; the next one
 // hears of the failure at once, and of the pod only by the roll calls.
 func TestTheEchoOfAMissingPod(t *testing.T) {
-	for back, want := range map[bool]string{false: "recover [0 1] killed", true: "end 255"} {
+	for back, want := range map[bool]string{false: "recover [1] killed", true: "end 255"} {
 		w := newWatched(t, 1, nil)
 		w.report("n1", 0, 1, 1, job.Exit{Rank: 0, Code: 255})
 		for start := w.now; w.now < start+w.l.cfg.CrashMax && w.verdict() == ""; w.until(w.now + 200*time.Millisecond) {

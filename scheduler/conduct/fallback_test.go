@@ -94,6 +94,7 @@ func TestDamagedImagesAreToldToTheLog(t *testing.T) {
 			r.Incarnation = st.Jobs[1].Incarnation
 			st, _ = scheduler.Step(st, st.Index+1, scheduler.Command{Recover: &r})
 			acts = l.Step(now, Committed{State: st})
+			acts = l.Step(now, Done{Ref: actionsOf[Call](acts)[0].Ref}) // the survivor has stopped
 			copies := actionsOf[Copy](acts)
 			if len(copies) != 1 || copies[0].Epoch != 2 || copies[0].To != "n3" || !copies[0].Urgent {
 				t.Fatalf("%+v", acts)

@@ -123,7 +123,7 @@ func (w *world) revive(id job.NodeID) {
 		if sn := w.st.Nodes[id]; n.boot <= sn.Boot {
 			n.boot = sn.Boot + 1
 		}
-		w.apply(scheduler.Command{Join: &scheduler.Join{Node: id, Addr: "10.0.0.1", Boot: n.boot, Session: 1, Slots: 2}})
+		_ = w.apply(scheduler.Command{Join: &scheduler.Join{Node: id, Addr: "10.0.0.1", Network: job.NetworkHost, Boot: n.boot, Session: 1, Slots: 2}})
 		w.toLeaders(nil)
 	case n.cut:
 		n.cut = false

@@ -167,18 +167,15 @@ func (c *conductor) restoreReady() {
 	// Once the job itself holds no other locks than those of the epoch, whoever has one of theirs is an outsider.
 	// That cannot be told after the loss of a node, whose locks a file server keeps for a while.
 	c.locked = c.locked && !slices.ContainsFunc(r.r.Old, func(o scheduler.OldPod) bool { return !c.l.st.IsAlive(o.Place) })
-	hosted := c.j.Spec.InHostNetwork() // its survivors cannot go first; in a move they have only those locks
-	c.locked = c.locked && (!hosted || r.r.Live != 0)
-	if c.locked && (!hosted && r.left > len(r.r.Lost) || slices.ContainsFunc(r.r.Old, func(o scheduler.OldPod) bool { return !r.killed[o] })) {
+	c.locked = c.locked && r.r.Live != 0 // survivors cannot go first; in a move they have only those locks
+	if c.locked && slices.ContainsFunc(r.r.Old, func(o scheduler.OldPod) bool { return !r.killed[o] }) {
 		return
 	}
-	if hosted {
-		if !r.together || len(r.ready) < len(r.r.Lost) {
-			return
-		}
-		r.together = false
-		rollBackSurvivors(c)
+	if !r.together || len(r.ready) < len(r.r.Lost) {
+		return
 	}
+	r.together = false
+	rollBackSurvivors(c)
 	ready := r.ready
 	r.ready = nil
 	for _, p := range ready {

@@ -16,7 +16,7 @@ func TestFirstLeaseCounts(t *testing.T) {
 	s := newStepped(t, 1, nil)
 	s.now = 30 * time.Second // leases of a former leader are long over
 	s.lose()
-	s.answer(Done{}, "kill 1")
+	s.answer(Done{}, "stop 0", "kill 1")
 	s.until(s.now + 40*time.Millisecond)
 	started := s.now
 	s.answer(Done{}, "start 1")

@@ -116,12 +116,11 @@ func moveWorld(seed uint64, trace *strings.Builder) *world {
 	w := newWorld(seed, 4, 2)
 	w.trace, w.work, w.standbys = trace, 10*time.Second, true
 	spec := simSpec(8, 3*time.Second)
-	spec.Promote = seed%3 == 0
 	if seed%2 == 1 {
 		undo(&spec)
 	}
 	w.start(spec)
-	w.run(time.Minute, func() bool { return w.commits > 1 }) // the second may come early, to promote
+	w.run(time.Minute, func() bool { return w.commits > 1 })
 	w.run(w.now+time.Second, w.ended)
 	return w
 }
@@ -134,7 +133,6 @@ func fullWorld(seed uint64, trace *strings.Builder) *world {
 	w := newWorld(seed, 4, 2)
 	w.trace, w.work, w.standbys, w.nodes["n2"].full = trace, 10*time.Second, true, true
 	spec := simSpec(8, 3*time.Second)
-	spec.Promote = seed%3 == 0
 	if seed%2 == 1 {
 		undo(&spec)
 	}

@@ -99,18 +99,14 @@ func TestCostBeforeRecovery(t *testing.T) {
 }
 
 // A job whose checkpoints lose 2.3 s, and the first 4 s, keeps its 2 % over 20 minutes: although the estimate is only
-// 0.7 of that, the first two come at once to promote connections, and idle daemons take 0.4 %.
+// 0.7 of that, and idle daemons take 0.4 %.
 func TestDefaultKeepsItsBudget(t *testing.T) {
 	const span, first, later, idle = 20 * time.Minute, 4 * time.Second, 2300 * time.Millisecond, 0.004
 	spec := autoSpec(30 * time.Second)
-	spec.Promote = true
 	seen := func(lost time.Duration) cpuModel { return cpuModel{write: lost * 7 / 10 / 2, copy: lost} } // two pods write; the spare has its own cores
 	w := costWorld(spec, seen(first))
 	w.measured(t, 1)
 	w.cpu = seen(later)
-	if w.measured(t, 2); w.now > 15*time.Second {
-		t.Fatalf("the second checkpoint came after %v", w.now)
-	}
 	w.run(span, never)
 	lost := first + time.Duration(w.commits-1)*later + time.Duration(idle*float64(span))
 	if ratio := float64(span) / float64(span-lost); ratio > 1.02 || w.commits < 6 || w.bad != nil {

@@ -65,9 +65,8 @@ func (w *world) phase(p *wpod, q podapi.PhaseRequest) Done {
 // answer repeats what a finished op answered.
 func (p *wpod) answer(q podapi.PhaseRequest) Done {
 	d := fine()
-	d.Reply.Locks = q.Leaves && p.spec.Spec.HasHostConnections() // in some of the worlds
-	if p.spec.Spec.HasHostConnections() {
-		d.Reply.Sum = uint64(q.Epoch % 2)
+	if p.spec.Spec.Files == string(job.FilesUndo) { // in some of the worlds
+		d.Reply.Locks, d.Reply.Sum = q.Leaves, uint64(q.Epoch%2)
 	}
 	if q.Op == podapi.OpCaptureRecv {
 		d.Reply.Bytes = p.memory

@@ -66,7 +66,7 @@ func TestSlowStartAndCopy(t *testing.T) {
 	s := newStepped(t, 1, nil)
 	s.lose()
 	first := s.job().Incarnation
-	s.answer(Done{}, "stop 0", "rollback 0", "kill 1")
+	s.answer(Done{}, "stop 0", "kill 1")
 	copying := Advanced{Job: 1, Epoch: s.job().Newest().Epoch, Pod: 1, Node: "n3"}
 	for range 10 {
 		s.works(20*time.Second, working(1, "n3"))

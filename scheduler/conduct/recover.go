@@ -81,19 +81,12 @@ func (c *conductor) recover(adopted bool) {
 		c.recoverLive()
 		return
 	}
-	if c.j.Spec.HasHostConnections() { // they have no link that hides a pod's death from running ranks
-		c.stopSurvivors(c.replaceLost)
-		return
-	}
-	c.stopSurvivors(func() {})
-	c.replaceLost()
+	c.stopSurvivors(c.replaceLost) // running ranks would see the old builds end
 }
 
 // replaceLost ends the old builds of the lost pods. It begins the new ones, unless a pod still waits for a node.
 func (c *conductor) replaceLost() {
-	if c.mode != waiting || c.j.Spec.HasHostConnections() { // else their nodes end them, as they get no lease
-		c.killOld()
-	}
+	c.killOld()
 	if c.mode == waiting {
 		return
 	}
@@ -165,10 +158,10 @@ func (c *conductor) stopSurvivors(stopped func()) {
 	fill := func(_ job.PodIndex, q *podapi.PhaseRequest) { q.Lost = lost }
 	stop := c.recoveryPhase(podapi.OpStop, fill)
 	stop.limit += r.freeing   // it ends the forks of a checkpoint under way
-	var failed []job.PodIndex // in the hosts' network: their ranks have seen the loss
+	var failed []job.PodIndex // their ranks have seen the loss
 	c.all(stop, c.survivors(), func(p job.PodIndex, rep *podapi.PhaseReply) {
 		r.books[p] = rep.BookSum
-		if len(rep.LostRanks) > 0 && c.j.Spec.InHostNetwork() && c.j.Spec.Script == nil {
+		if len(rep.LostRanks) > 0 && c.j.Spec.Script == nil {
 			failed = append(failed, p)
 		} else if len(rep.LostRanks) > 0 {
 			c.lose(p, false, "stop", &apierror.Error{Text: fmt.Sprintf("ranks %v are lost", rep.LostRanks)})
@@ -192,13 +185,10 @@ func (c *conductor) stopSurvivors(stopped func()) {
 	})
 }
 
-// rollback rolls the survivors back. In the hosts' network they wait for the lost pods, as all make their connections together.
+// rollback rolls the survivors back once the lost pods are ready, as all make their connections together.
 func (c *conductor) rollback() {
-	if c.rec.together = c.j.Spec.InHostNetwork(); c.rec.together {
-		c.restoreReady()
-	} else {
-		rollBackSurvivors(c)
-	}
+	c.rec.together = true
+	c.restoreReady()
 }
 
 func rollBackSurvivors(c *conductor) {

@@ -111,6 +111,12 @@ func (s *stepped) lose() {
 	}
 }
 
+// rebuild answers what precedes the rollback of pod 0 and the restore of pod 1.
+func (s *stepped) rebuild() {
+	s.t.Helper()
+	s.answer(Done{}, "stop 0", "kill 1", "start 1", "load 1", "copy 1")
+}
+
 func timed(name string, v float64) Done {
 	return Done{Reply: &podapi.PhaseReply{TimesMS: map[string]float64{name: v}}}
 }
@@ -164,23 +170,24 @@ func TestRecoveryThatFails(t *testing.T) {
 		text string
 	}{
 		"stop":           {func(s *stepped) { s.answer(broken, "stop 0") }, []job.PodIndex{0}, false, "stop: ranks [0 1] on n1: broken"},
-		"stop, ranks":    {func(s *stepped) { s.answer(lost, "stop 0") }, []job.PodIndex{0}, false, "ranks [1] are lost"},
-		"rollback":       {func(s *stepped) { s.answer(Done{}, "stop 0"); s.answer(broken, "rollback 0") }, []job.PodIndex{0}, false, "rollback"},
-		"rollback, some": {func(s *stepped) { s.answer(Done{}, "stop 0"); s.answer(lost, "rollback 0") }, []job.PodIndex{0}, false, "could not be put back"},
-		"kill":           {func(s *stepped) { s.answer(broken, "kill 1") }, []job.PodIndex{1}, true, "kill"},
-		"image":          {func(s *stepped) { s.answer(broken, "copy 1") }, []job.PodIndex{1}, true, "image"},
-		"start":          {func(s *stepped) { s.answer(Done{}, "kill 1"); s.answer(broken, "start 1") }, []job.PodIndex{1}, true, "start"},
+		"stop, ranks":    {func(s *stepped) { s.answer(lost, "stop 0") }, []job.PodIndex{0}, false, "have ended since the checkpoint"},
+		"rollback":       {func(s *stepped) { s.rebuild(); s.answer(broken, "rollback 0") }, []job.PodIndex{0}, false, "rollback"},
+		"rollback, some": {func(s *stepped) { s.rebuild(); s.answer(lost, "rollback 0") }, []job.PodIndex{0}, false, "could not be put back"},
+		"kill":           {func(s *stepped) { s.answer(Done{}, "stop 0"); s.answer(broken, "kill 1") }, []job.PodIndex{1}, true, "kill"},
+		"image":          {func(s *stepped) { s.answer(Done{}, "stop 0"); s.answer(broken, "copy 1") }, []job.PodIndex{1}, true, "image"},
+		"start":          {func(s *stepped) { s.answer(Done{}, "stop 0", "kill 1"); s.answer(broken, "start 1") }, []job.PodIndex{1}, true, "start"},
 		"restore": {func(s *stepped) {
-			s.answer(Done{}, "kill 1", "start 1", "load 1", "copy 1")
+			s.rebuild()
 			s.answer(broken, "restore 1")
 		}, []job.PodIndex{1}, true, "restore"},
 		"release": {func(s *stepped) {
-			s.answer(Done{}, "kill 1", "start 1", "load 1", "copy 1", "restore 1", "stop 0", "rollback 0")
+			s.rebuild()
+			s.answer(Done{}, "restore 1", "rollback 0")
 			s.answer(broken, "release 0")
 		}, []job.PodIndex{0}, false, "release"},
 		"a survivor vanishes": {func(s *stepped) { s.tell(PodGone{Job: 1, Pod: 0, Node: "n1", Text: "gone"}) }, []job.PodIndex{0}, false, "gone"},
 		"a new pod vanishes": {func(s *stepped) {
-			s.answer(Done{}, "kill 1")
+			s.answer(Done{}, "stop 0", "kill 1")
 			s.tell(PodGone{Job: 1, Pod: 1, Node: "n3", Text: "gone"})
 		}, []job.PodIndex{1}, false, "gone"},
 	} {
@@ -219,7 +226,8 @@ func TestNewsOfAnOldPodBeforeItsReplacement(t *testing.T) {
 func TestExitsThatComeDuringTheRelease(t *testing.T) {
 	s := newStepped(t, 1, nil)
 	s.lose()
-	s.answer(Done{}, "kill 1", "start 1", "load 1", "copy 1", "restore 1", "stop 0", "rollback 0")
+	s.rebuild()
+	s.answer(Done{}, "restore 1", "rollback 0")
 	s.report("n1", 0, 1, 2, job.Exit{Rank: 0})
 	s.report("n1", 0, 2, 2, job.Exit{Rank: 1})
 	s.answer(Done{}, "release 0", "release 1")
@@ -242,11 +250,10 @@ func TestWhatPodsAreTold(t *testing.T) {
 	if q := told("stop 0"); !slices.Equal(q.Lost, []job.PodIndex{1}) || q.Epoch != 1 || q.Incarnation != 2 {
 		t.Errorf("stop: %+v", q)
 	}
-	s.answer(Done{}, "stop 0")
+	s.rebuild()
 	if q := told("rollback 0"); !slices.Equal(q.Lost, []job.PodIndex{1}) || len(q.Book) != 2 || q.Epoch != 1 {
 		t.Errorf("rollback: %+v", q)
 	}
-	s.answer(Done{}, "kill 1", "start 1", "load 1", "copy 1")
 	if q := told("restore 1"); !slices.Equal(q.Lost, []job.PodIndex{1}) || len(q.Book) != 2 || q.Epoch != 1 {
 		t.Errorf("restore: %+v", q)
 	}
@@ -258,6 +265,7 @@ func TestSurvivorsGetWhatHasMoved(t *testing.T) {
 	old := s.st.Book(s.job())
 	s.lose()
 	s.answer(Done{Reply: &podapi.PhaseReply{BookSum: podapi.BookSum(old, []job.PodIndex{1})}}, "stop 0")
+	s.answer(Done{}, "kill 1", "start 1", "load 1", "copy 1")
 	q := s.find("rollback 0").(Call).Request //nolint:errcheck,forcetypeassert // by its name
 	if len(q.Book) != 0 || len(q.Moved) != 1 || !slices.Equal(q.NewBook(old), s.st.Book(s.job())) {
 		t.Errorf("rollback: %+v", q)
@@ -303,10 +311,11 @@ func TestTimeToReadAnImage(t *testing.T) {
 	im.Bytes = 100 << 30
 	s.job().Newest().Images[1] = im
 	s.lose()
+	s.answer(Done{}, "stop 0")
 	if c, _ := s.find("copy 1").(Copy); c.Timeout < time.Hour {
 		t.Errorf("the copy and its check have %v", c.Timeout)
 	}
-	s.answer(Done{}, "stop 0", "kill 1", "copy 1", "start 1")
+	s.answer(Done{}, "kill 1", "copy 1", "start 1")
 	if c, _ := s.find("restore 1").(Call); c.Timeout < job.LocksOutlive || c.Request.DeadlineMS < job.LocksOutlive.Milliseconds() {
 		t.Errorf("the restore has %v", c.Timeout)
 	}
@@ -364,7 +373,7 @@ func TestScriptIsRebuiltAtOnce(t *testing.T) {
 	s := newStepped(t, 1, func(spec *job.Spec) { spec.Script = &job.Script{} })
 	s.lose()
 	s.said = nil
-	s.answer(Done{}, "stop 0")
+	s.rebuild()
 	s.answer(Done{Reply: &podapi.PhaseReply{LostRanks: []job.Rank{0}}}, "rollback 0")
 	if len(s.said) != 1 || s.said[0].Recover == nil || len(s.said[0].Recover.Pods) != 2 {
 		t.Errorf("proposed: %+v", s.said)
@@ -376,7 +385,7 @@ func TestRollbacksThatKeepFailingRebuildAllPods(t *testing.T) {
 		s := newStepped(t, 1, nil)
 		s.lose()
 		s.said, s.l.jobs[1].rec.r.Tries = nil, tries
-		s.answer(Done{}, "stop 0")
+		s.rebuild()
 		s.answer(Done{Reply: &podapi.PhaseReply{LostRanks: []job.Rank{0}}}, "rollback 0")
 		if len(s.said) != 1 || s.said[0].Recover == nil || len(s.said[0].Recover.Pods) != want {
 			t.Errorf("attempt %d proposes %+v", tries, s.said)

@@ -67,7 +67,6 @@ func (c *conductor) run(adopted bool, was mode) {
 		c.suspend.now = false
 	}
 	c.schedule, c.suspend.afterLast = schedule{}, false
-	c.promoteSoon()
 	c.planCheckpoint(c.l.now)
 	if o := c.j.Tentative; o != nil && adopted {
 		c.abandon(o.Attempt, scheduler.Abandon{Epoch: o.Epoch, Reason: "the leader was lost", Passing: true})

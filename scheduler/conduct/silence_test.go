@@ -11,6 +11,7 @@ import (
 
 // silent lets pod 0 say whom it misses, with its seq-th event.
 func (w *watched) silent(seq uint64, s podapi.Silence) {
+	w.mute = true
 	w.t.Helper()
 	w.tell(PodReport{Job: 1, Pod: 0, Node: "n1", Event: podapi.Event{Seq: seq, Incarnation: 1, Kind: "silent", Silence: &s}})
 }
@@ -72,6 +73,7 @@ func TestPathsThatNeverWereAfterARecovery(t *testing.T) {
 	w = newWatched(t, 1, nil)
 	w.report("n2", 1, 7, 1, job.Exit{Rank: 2, Signal: sigkill})
 	w.until(w.now + time.Second) // pod 1 is built again
+	w.mute, w.acts = true, nil
 	w.tell(PodReport{Job: 1, Pod: 0, Node: "n1", Event: podapi.Event{Seq: 8, Incarnation: 2, Kind: "silent", Silence: &never}})
 	w.confirm(never)
 	if got := w.verdict(); got != "recover [1] killed, end 75" || !strings.Contains(w.job().Reason, "open the port; then `lam restart 1` goes on from epoch") {

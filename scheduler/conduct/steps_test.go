@@ -19,38 +19,22 @@ func stepWorld(seed uint64, replicas int, trace *strings.Builder) *world {
 	w.work = 8 * time.Second
 	spec := simSpec(8, 3*time.Second)
 	spec.Replicas = replicas
-	spec.Promote = seed%3 == 0
 	if seed%2 == 1 {
 		undo(&spec)
-	}
-	if seed%5 == 0 {
-		w.forbidNetworkNamespaces()
 	}
 	w.start(spec)
 	return w
 }
 
-// forbidNetworkNamespaces has the nodes join again with the hosts' network.
-func (w *world) forbidNetworkNamespaces() {
-	for i, n := range w.order {
-		was := w.st.Nodes[n.id]
-		if refusal := w.apply(scheduler.Command{Join: &scheduler.Join{
-			Node: n.id, Addr: fmt.Sprint("10.0.0.", i+1), Boot: was.Boot, Session: was.Session + 1, Role: was.Role, Slots: was.Slots, Network: "host",
-		}}); refusal != nil {
-			w.fail("%v", refusal)
-		}
-	}
-}
-
-// TestHostNetworkRestoresTogether: a pod that waits for the connections of another must not have to wait for its image.
-func TestHostNetworkRestoresTogether(t *testing.T) {
+// TestPodsRestoreTogether: a pod that waits for the connections of another must not have to wait for its image.
+func TestPodsRestoreTogether(t *testing.T) {
 	var trace strings.Builder
 	w := stepWorld(10, 2, &trace)
 	w.run(5*time.Second, w.ended)
 	w.crash("n2", false)
 	from := trace.Len()
-	if err := w.finish(); err != nil || !w.st.Jobs[1].Spec.InHostNetwork() {
-		t.Fatal(err, w.st.Jobs[1].Spec.HostAddresses)
+	if err := w.finish(); err != nil {
+		t.Fatal(err)
 	}
 	recovery := trace.String()[from:]
 	if rollback := strings.Index(recovery, "rollback pod 0"); rollback < strings.Index(recovery, "start pod 1") {

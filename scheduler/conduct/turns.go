@@ -44,7 +44,7 @@ func turnsAtOnce(st *scheduler.State) (n int) {
 func takesTurns(a Action) bool {
 	switch a := a.(type) {
 	case Call:
-		return a.Request.Op != podapi.OpPrepare && !a.Request.Promote && (a.Request.Op != podapi.OpResume || !a.Request.Live)
+		return a.Request.Op != podapi.OpPrepare && (a.Request.Op != podapi.OpResume || !a.Request.Live)
 	case StartPod, KillPod, Copy, Seal:
 		return true
 	}

@@ -76,7 +76,7 @@ func TestSuspendDuringACheckpoint(t *testing.T) {
 func TestSuspensionOutlivesARecovery(t *testing.T) {
 	back := func(s *stepped) {
 		s.lose()
-		s.answer(Done{}, "kill 1", "start 1", "load 1", "copy 1", "restore 1", "stop 0", "rollback 0", "release 0", "release 1")
+		s.answer(Done{}, "stop 0", "kill 1", "start 1", "load 1", "copy 1", "restore 1", "rollback 0", "release 0", "release 1")
 		if s.job().State != job.Running {
 			t.Fatalf("%+v", s.job())
 		}
@@ -180,7 +180,7 @@ func TestWishesOutliveFailedCheckpoints(t *testing.T) {
 	if len(s.answers()) != 0 || s.epochsSaid() != "" {
 		t.Errorf("%+v %s", s.answers(), s.epochsSaid())
 	}
-	s.answer(Done{}, "kill 1", "start 1", "load 1", "copy 1", "restore 1", "stop 0", "rollback 0", "release 0", "release 1")
+	s.answer(Done{}, "stop 0", "kill 1", "start 1", "load 1", "copy 1", "restore 1", "rollback 0", "release 0", "release 1")
 	s.until(s.now + time.Millisecond)
 	if got := s.epochsSaid(); got != "begin" {
 		t.Errorf("after the recovery: %s", got)

@@ -219,7 +219,7 @@ func newWorld(seed uint64, compute, spares int) *world {
 		}
 		w.nodes[id] = &wnode{id: id, boot: 1, up: true, lamd: true, images: map[imageKey]wimage{}, sealed: map[job.Epoch]bool{}}
 		w.order = append(w.order, w.nodes[id])
-		w.apply(scheduler.Command{Join: &scheduler.Join{Node: id, Addr: "10.0.0.1", Boot: 1, Session: 1, Role: role, Slots: 2}})
+		_ = w.apply(scheduler.Command{Join: &scheduler.Join{Node: id, Addr: "10.0.0.1", Network: job.NetworkHost, Boot: 1, Session: 1, Role: role, Slots: 2}})
 	}
 	var again func()
 	again = func() {
@@ -348,7 +348,7 @@ func (w *world) reconcile() {
 				w.killPod(p)
 			}
 			n.boot = sn.Boot + 1
-			w.apply(scheduler.Command{Join: &scheduler.Join{Node: n.id, Addr: "10.0.0.1", Boot: n.boot, Session: 1, Slots: 2}})
+			_ = w.apply(scheduler.Command{Join: &scheduler.Join{Node: n.id, Addr: "10.0.0.1", Network: job.NetworkHost, Boot: n.boot, Session: 1, Slots: 2}})
 			w.toLeaders(nil)
 		}
 	}

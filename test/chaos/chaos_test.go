@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -20,7 +21,7 @@ func TestPlans(t *testing.T) {
 		if p.Nodes() < 2*p.Replicas-1 || p.Spares < 1 {
 			t.Errorf("too few nodes: %v", p)
 		}
-		seen[p.Program], seen[p.Network+" "+p.Promotion] = true, true
+		seen[p.Program], seen[fmt.Sprint("firewall ", p.Firewall)] = true, true
 		if p.Blows[0].Early || !p.Promised(len(p.Blows)) {
 			beyond++
 		}
@@ -34,7 +35,7 @@ func TestPlans(t *testing.T) {
 			}
 		}
 	}
-	want := append(Programs(), "tap auto", "tap all", "tap off", string(Drain))
+	want := append(Programs(), "firewall true", "firewall false", string(Drain))
 	for _, k := range kinds() {
 		want = append(want, string(k))
 	}

@@ -107,15 +107,15 @@ type Blow struct {
 
 // Plan is all that is decided of a round.
 type Plan struct {
-	Seed                     uint64
-	Program                  string
-	Pods, PerPod             int // nodes with ranks, and the ranks of each
-	Spares, Replicas         int
-	Network, Output, Backing string // as lam boot and mpirun take them
-	Promotion                string // likewise; it matters on tap
-	Interval                 time.Duration
-	Privileged               bool // the cluster is root's, if root starts the run
-	Blows                    []Blow
+	Seed             uint64
+	Program          string
+	Pods, PerPod     int // nodes with ranks, and the ranks of each
+	Spares, Replicas int
+	Output, Backing  string // as mpirun takes them
+	Interval         time.Duration
+	Privileged       bool // the cluster is root's, if root starts the run
+	Firewall         bool // the nodes admit only the cluster's ports
+	Blows            []Blow
 }
 
 // Programs names the corpus.
@@ -132,7 +132,7 @@ func New(seed uint64) Plan {
 	r := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // it has to repeat
 	p := Plan{
 		Seed: seed, Program: one(r, Programs()...), Pods: one(r, 1, 2, 2, 2), PerPod: 1, Replicas: one(r, 2, 2, 3),
-		Network: one(r, "macvlan", "vxlan", "vxlan", "tap"), Output: one(r, "live", "committed"),
+		Firewall: r.IntN(4) == 0, Output: one(r, "live", "committed"),
 		Backing: one(r, "auto", "auto", "copy", "fork", "disk"), Interval: between(r, 300, 1500), Privileged: r.IntN(3) == 0,
 	}
 	switch {
@@ -154,15 +154,11 @@ func New(seed uint64) Plan {
 	case 1: // beyond the promise
 		p.Blows[blows-1] = p.blow(r, p.Nodes(), true)
 	}
-	p.Promotion = one(r, "auto", "auto", "all", "off")
 	r = rand.New(rand.NewPCG(seed, 2)) //nolint:gosec // as above
 	for i := range p.Blows {
 		if r.IntN(3) == 0 {
 			p.Blows[i].drain(r, p.Pods)
 		}
-	}
-	if r.IntN(4) < 2 { // what users get
-		p.Network = "host"
 	}
 	return p
 }
@@ -296,8 +292,8 @@ func (f Fault) String() string {
 // String describes the plan for the log of a round.
 func (p Plan) String() string {
 	var s strings.Builder
-	fmt.Fprintf(&s, "seed %d: %s, %d x %d ranks, %d spares, %d replicas, %s, promotion %s, output %s, backing %s, every %v, privileged %v",
-		p.Seed, p.Program, p.Pods, p.PerPod, p.Spares, p.Replicas, p.Network, p.Promotion, p.Output, p.Backing, p.Interval, p.Privileged)
+	fmt.Fprintf(&s, "seed %d: %s, %d x %d ranks, %d spares, %d replicas, firewall %v, output %s, backing %s, every %v, privileged %v",
+		p.Seed, p.Program, p.Pods, p.PerPod, p.Spares, p.Replicas, p.Firewall, p.Output, p.Backing, p.Interval, p.Privileged)
 	for i, b := range p.Blows {
 		fmt.Fprintf(&s, "\n  %v after %s", b.After, map[bool]string{false: "it is protected", true: "the start"}[b.Early])
 		if !p.Promised(i + 1) {

@@ -92,7 +92,7 @@ func Summary(rounds []Round, took time.Duration) string {
 		}
 		dealt, recoveries = dealt+len(r.Faults), recoveries+r.Recoveries
 		if r.Verdict.Failed() {
-			fmt.Fprintf(&replay, "\n%s: ./run chaos --seed %d --network %s", r.Verdict, r.Plan.Seed, r.Plan.Network)
+			fmt.Fprintf(&replay, "\n%s: ./run chaos --seed %d", r.Verdict, r.Plan.Seed)
 		}
 	}
 	head := "| minutes | rounds | faults | recoveries |"

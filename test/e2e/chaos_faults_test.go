@@ -235,7 +235,7 @@ func (r *round) part(side []job.NodeID) func() {
 }
 
 // drop has the packets of some nodes to some others vanish without a word: they go to a
-// hardware address that nobody has. Those of pods go with them, except on macvlan.
+// hardware address that nobody has.
 func (r *round) drop(from, to []job.NodeID) func() {
 	tell := func(format string) {
 		var script strings.Builder

@@ -27,7 +27,6 @@ import (
 var (
 	chaosFor  = flag.Duration("for", 0, "chaos: begin new rounds for so long")
 	chaosSeed = flag.Uint64("seed", 0, "chaos: the seed of the only round, or with -for of the first")
-	chaosNet  = flag.String("network", "", "chaos: the network of all rounds, as for lam boot")
 	chaosLogs = flag.String("logs", "", "chaos: directory that keeps the logs of rounds that failed")
 )
 
@@ -46,7 +45,6 @@ func TestChaos(t *testing.T) {
 	began := time.Now()
 	for seed := range seeds(t) {
 		r := &round{Round: chaos.Round{Plan: chaos.New(seed), Verdict: chaos.Skipped}, calm: calm}
-		r.Plan.Network = cmp.Or(*chaosNet, r.Plan.Network)
 		u := users[len(users)-1]
 		if r.Plan.Privileged {
 			u = users[0]
@@ -106,20 +104,20 @@ type result struct{ output, files string }
 // play boots the cluster, starts the job, deals the blows and waits for the end.
 func (r *round) play(interrupt context.Context, t *testing.T, u user) {
 	p := r.Plan
-	if tun, err := os.Stat("/dev/net/tun"); p.Network == "tap" && (err != nil || u.uid != 0 && tun.Mode()&0o006 != 0o006) {
-		p.Network = "vxlan" // this user may not have the other here
-	}
 	t.Log(p)
 	r.cluster = prepare(t, u)
 	r.mountDisks()
 	t.Cleanup(r.keepLogs)
 	slow, quick := r.programs()
-	r.bootAgain(p.Pods, p.Spares, "--network", p.Network, "--slots", fmt.Sprint(max(2, p.PerPod)))
+	r.bootAgain(p.Pods, p.Spares, "--slots", fmt.Sprint(max(2, p.PerPod)))
+	if p.Firewall {
+		admitOnlyClusterPorts(r.cluster)
+	}
 	want := r.undisturbedResult(quick)
 	r.others.cluster = boot(t, u, 1, 2)
 	r.id++
 	r.client = r.startIn("work", slow, "--replicas", fmt.Sprint(p.Replicas), "--ckpt-interval", p.Interval.String(),
-		"--output", p.Output, "--backing", p.Backing, "--promotion", p.Promotion)
+		"--output", p.Output, "--backing", p.Backing)
 	r.others.begin(filepath.Join(r.dir, "work"), u, p.Seed)
 	r.await(patience, "the job", func() bool { return r.job(r.id).Job.Job == r.id || r.client.ended() })
 	var end chaos.End
@@ -156,9 +154,6 @@ func (r *round) judge(end chaos.End, want result) {
 	}
 	r.Verdict = r.Plan.Judge(end)
 	r.t.Logf("%s: exit code %d after %d blows and %d recoveries", r.Verdict, end.Code, end.Blows, r.Recoveries)
-	if r.Plan.Network == "tap" {
-		r.t.Logf("%d checkpoints had promoted connections", r.promotingCheckpoints(r.id))
-	}
 	if r.Verdict == chaos.Wrong {
 		r.t.Logf("output: %s\nfiles: %s", progtest.Difference(want.output, got.output), progtest.Difference(want.files, got.files))
 	}
@@ -282,7 +277,7 @@ func (r *round) keepLogs() {
 	if !r.t.Failed() {
 		return
 	}
-	r.t.Logf("to replay it: ./run chaos --seed %d --network %s", r.Plan.Seed, r.Plan.Network)
+	r.t.Logf("to replay it: ./run chaos --seed %d", r.Plan.Seed)
 	if r.client != nil {
 		_, _ = r.client.cmd.Process.Kill(), <-r.client.done // it may have ended
 		r.t.Logf("%s said:\n%s", r.client.cmd, r.client.err.String())

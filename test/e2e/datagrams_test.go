@@ -94,8 +94,8 @@ func keepDatagrams(m *machines, args func(gates string) []string) {
 	if out := r.out.String() + m.startCommand(limit, "lam", "restart", "--attach", id.String()).endsWith(0); out != want {
 		m.t.Errorf("the program says\n%s\nwant\n%s", out, want)
 	}
-	if said := r.err.String(); strings.Contains(said, "not rebuilt") || !strings.Contains(said, "UDP broadcasts") {
-		m.t.Errorf("want a trial restore, and a warning of broadcasts: %s", said)
+	if said := r.err.String(); strings.Contains(said, "not rebuilt") {
+		m.t.Errorf("want a trial restore: %s", said)
 	}
 }
 
@@ -116,18 +116,22 @@ assert named.recvmsg(9) == (b"new", [], 0, (own, 7001))`
 func TestReleasedDatagrams(t *testing.T) {
 	tier.Cluster(t)
 	t.Parallel()
-	forReleases(t, release.Since(release.Fourth), func(c *cluster, rel release.Commit) {
-		c = installRelease(c, rel)
-		c.bootAgain(2, 1, "--network", "host")
-		r := c.start(3*releaseWait, "-n", "2", "-ppn", "1", "--launcher", "pmi", "/usr/bin/python3", "-c", releasedDatagrams, c.dir+"/gate")
-		r.awaitText("bound\nbound")
-		id := c.awaitNewestJob().String()
-		c.must("lam", "vacate", id)
-		r.endsWith(job.ExitCheckpoint)
-		c.must("lam", "halt")
-		release.Upgrade(c.t, build().dir, c.bins)
-		c.bootAgain(2, 1, "--network", "host")
-		formattest.Must(c.t, os.WriteFile(c.dir+"/gate", nil, 0o644))
-		c.startCommand(releaseWait, "lam", "restart", "--attach", id).endsWith(0)
-	})
+	for _, network := range []string{"host", "macvlan"} {
+		t.Run(network, func(t *testing.T) {
+			forReleases(t, release.Since(release.Fourth), func(c *cluster, rel release.Commit) {
+				c = installRelease(c, rel)
+				c.bootAgain(2, 1, "--network", network)
+				r := c.start(3*releaseWait, "-n", "2", "-ppn", "1", "--launcher", "pmi", "/usr/bin/python3", "-c", releasedDatagrams, c.dir+"/gate")
+				r.awaitText("bound\nbound")
+				id := c.awaitNewestJob().String()
+				c.must("lam", "vacate", id)
+				r.endsWith(job.ExitCheckpoint)
+				c.must("lam", "halt")
+				release.Upgrade(c.t, build().dir, c.bins)
+				c.bootAgain(2, 1)
+				formattest.Must(c.t, os.WriteFile(c.dir+"/gate", nil, 0o644))
+				c.startCommand(releaseWait, "lam", "restart", "--attach", id).endsWith(0)
+			})
+		})
+	}
 }

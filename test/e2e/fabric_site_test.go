@@ -27,7 +27,7 @@ func bootOnHostNetwork(t *testing.T, u user) *cluster {
 	t.Helper()
 	needFabric(t)
 	c := prepare(t, u)
-	c.bootAgain(2, 1, "--network", job.NetworkHost)
+	c.bootAgain(2, 1)
 	return c
 }
 

@@ -36,7 +36,6 @@ func TestSamePromisesAtOtherSites(t *testing.T) {
 			sitetest.Imitate(t, strings.Split(lacks, "+")...)
 			samePromises(t, "batch")
 			if kernel, noNet := strings.CutSuffix(lacks, "nonet"); noNet {
-				t.Setenv(networkEnv, "host")
 				sitetest.Imitate(t, cmp.Or(strings.TrimSuffix(kernel, "+"), "nothing"))
 			}
 			samePromises(t, "mpirun")

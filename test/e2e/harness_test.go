@@ -168,15 +168,9 @@ func prepare(t *testing.T, u user) *cluster {
 	return c
 }
 
-// networkEnv names the network of local clusters whose test does not choose one.
-const networkEnv = "LAM_TEST_NETWORK"
-
 // bootAgain boots in the same directories.
 func (c *cluster) bootAgain(nodes, spares int, more ...string) {
 	c.t.Helper()
-	if network := os.Getenv(networkEnv); network != "" && !slices.Contains(more, "--network") {
-		more = append(slices.Clip(more), "--network", network)
-	}
 	c.must("lam", append([]string{"boot", "--local", fmt.Sprint(nodes), "--spares", fmt.Sprint(spares)}, more...)...)
 }
 

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/test/formattest"
 	"github.com/lampause/lampause/test/progtest"
 	"github.com/lampause/lampause/test/tier"
@@ -34,7 +33,7 @@ func TestHoldsAreInvisible(t *testing.T) {
 	t.Parallel()
 	asOneUser(t, func(t *testing.T, u user) {
 		c := prepare(t, u)
-		c.bootAgain(2, 1, "--network", job.NetworkHost) // where a lost pod has its peers held
+		c.bootAgain(2, 1)
 		program, gate := c.dir+"/heedful", c.dir+"/gate"
 		text, err := os.ReadFile(progtest.Build(t, "testdata/heedful.c"))
 		formattest.Must(t, err, os.WriteFile(program, text, 0o755))

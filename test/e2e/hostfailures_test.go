@@ -35,7 +35,7 @@ func TestKillsInHostNetwork(t *testing.T) {
 			}()
 			m.buildOpenMPI("testdata/rounds.c")
 			formattest.Must(t, exec.CommandContext(t.Context(), "mpicc.mpich", "-o", m.bins+"/rounds", "testdata/rounds.c").Run())
-			r := m.start(4*time.Minute, append(append(promoting("1h"), launchers[parts[0]]...), m.dir+"/end")...)
+			r := m.start(4*time.Minute, append(append([]string{"-n", "3", "-ppn", "1", "--ckpt-interval", "1h"}, launchers[parts[0]]...), m.dir+"/end")...)
 			r.awaitText("connected")
 			id := m.awaitNewestJob()
 			const supervisor, daemon = "^[^ ]* pod --inside", "^[^ ]* run --node"
@@ -93,17 +93,17 @@ func (m *machines) killAndRecover(id job.ID, pod int, pattern string, inPlace bo
 	}
 }
 
-// A host's packets from arbitrary ports to arbitrary ports are lost, so the daemons notice nothing.
+// A host's packets to the port for ranks are lost, so the daemons notice nothing.
 func TestSilenceInHostNetwork(t *testing.T) {
 	tier.Site(t)
 	sitetest.Imitate(t, "nonet")
 	users := usersHere(t)
 	m := fourHosts(t, users[len(users)-1])
-	r := m.start(2*time.Minute, append(promoting("1h"), "sh", "-c", "echo begun; until [ -e $0 ]; do sleep 0.2; done", m.dir+"/end")...)
+	r := m.start(2*time.Minute, append([]string{"-n", "3", "-ppn", "1", "--ckpt-interval", "1h"}, "sh", "-c", "echo begun; until [ -e $0 ]; do sleep 0.2; done", m.dir+"/end")...)
 	r.awaitText("begun")
 	id := m.awaitNewestJob()
 	m.must("lam", "checkpoint", id.String())
-	const rule = "nsenter --target $(cat $dir/h3.pid) --net ip rule %s to 10.50.0.2 ipproto tcp sport 32768-61000 dport 32768-61000 blackhole"
+	const rule = "nsenter --target $(cat $dir/h3.pid) --net ip rule %s to 10.50.0.2 ipproto tcp dport 7949 blackhole"
 	m.do(rule, "add")
 	m.await(time.Minute, "the warning", func() bool { return strings.Contains(r.err.String(), "do not reach those on") })
 	m.do(rule, "delete")

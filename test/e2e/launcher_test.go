@@ -71,7 +71,7 @@ func TestOwnLaunchers(t *testing.T) {
 		})
 		t.Run("names", func(t *testing.T) { // without a launcher of its own, too
 			out := c.mpirun(time.Minute, "-n", "2", "-ppn", "1", "sh", "-c", "getent hosts $(hostname) | cut -d. -f1,3,4")
-			if got := strings.Fields(sortedLines(out)); len(got) != 4 || got[0] != "10.0.1" || got[2] != "10.0.2" || !strings.HasSuffix(got[3], "-p1") {
+			if got := strings.Fields(sortedLines(out)); len(got) != 4 || got[0] != "10.0.11" || got[2] != "10.0.12" || !strings.HasSuffix(got[3], "-p1") {
 				t.Errorf("hosts find themselves as %q", got)
 			}
 		})

@@ -11,15 +11,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/peer/frames"
 	"github.com/lampause/lampause/test/sitetest"
 	"github.com/lampause/lampause/test/tier"
 )
@@ -180,37 +176,9 @@ func (m *machines) provide(hosts ...string) string {
 	return program
 }
 
-// killSwitches kills the switch of every pod and returns how many there were.
-func (m *machines) killSwitches() (n int) {
-	m.t.Helper()
-	all, _ := filepath.Glob("/proc/[0-9]*/cmdline")
-	for _, f := range all {
-		if raw, err := os.ReadFile(f); err != nil || !strings.HasSuffix(string(raw), "\x00"+frames.Command+"\x00") {
-			continue
-		}
-		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(f)))
-		if err != nil {
-			m.t.Fatal(err)
-		}
-		st, err := procfs.ReadStat(pid)
-		if err != nil {
-			continue // it has ended
-		}
-		if raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", st.PPid)); err != nil || !strings.Contains(string(raw), fmt.Sprintf("/run/user/%d/", m.u.uid)) {
-			continue // of somebody else's cluster
-		}
-		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
-			m.t.Fatal(err)
-		}
-		n++
-	}
-	return n
-}
-
 // The two lines that a user with hosts types: boot over ssh, run a job. A host loses its
 // power; then the cluster is halted from another host than the one it was booted from.
-// Without root the pods are in the hosts' network; with root
-// the job is another user's. Its ranks keep connections to a server outside meanwhile.
+// With root the job is another user's. Its ranks keep connections to a server outside meanwhile.
 func TestHosts(t *testing.T) {
 	tier.Site(t)
 	asUsers(t, func(t *testing.T, u user) {
@@ -229,9 +197,6 @@ func TestHosts(t *testing.T) {
 		r := m.start(4*time.Minute, mpirunArgs([]string{"-n", "3", "-ppn", "1", "--ckpt-interval", "500ms"}, needing)...)
 		const id = job.ID(2)
 		m.awaitEpoch(id, 0)
-		if spec := m.job(id).Spec; spec.InHostNetwork() != (u.cred != nil) {
-			t.Errorf("the job has the network %q", spec.Network)
-		}
 		if got := m.scraped("lam_job_protected", "h1", "h2", "h3", "h4"); !slices.Equal(got, []string{`lam_job_protected{job_id="2"} 1`}) {
 			t.Errorf("all hosts together say of the job: %q", got)
 		}

@@ -44,7 +44,7 @@ build fileops gcc -O1 test/e2e/testdata/fileops.c
 build journal.test env CGO_ENABLED=0 go test -c -ldflags=-s ./journal
 add_programs "${LAM_BIN:-bin}"/{lam,lamd,mpirun} "$dir"/usr/sbin/{rpc.nfsd,rpc.mountd,exportfs} /usr/sbin/{setquota,rpc.rquotad} /sbin/{rpcbind,tc}
 cp -L --parents /usr/lib/*/ucx/libuct_cma.so.0 "$root" # UCX loads it, or complains
-add_modules virtio_pci virtio_net virtio_blk nfsd nfsv4 quota_v2 tun vxlan inet_diag tcp_diag udp_diag unix_diag sch_netem
+add_modules virtio_pci virtio_net virtio_blk nfsd nfsv4 quota_v2 inet_diag tcp_diag udp_diag unix_diag sch_netem
 install test/e2e/testdata/nfs-init.sh "$root/init"
 cp "$script" "$root/test.sh"
 pack "$tmp/initrd"

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,12 +17,12 @@ func TestChangedSocketOptionsComeBack(t *testing.T) {
 	tier.Cluster(t)
 	script, err := os.ReadFile("testdata/options.py")
 	formattest.Must(t, err)
-	for _, like := range tier.Names(t, 1, "debian12", "rhel9", "rhel8") {
+	for _, like := range tier.Names(t, 1, "debian12", "rhel9", "rhel8", "debian12+firewall") {
 		t.Run(like, func(t *testing.T) {
-			t.Setenv(kernel.WithoutEnv, like+",soft-dirty")
+			t.Setenv(kernel.WithoutEnv, strings.TrimSuffix(like, "+firewall")+",soft-dirty")
 			users := usersHere(t)
 			c := prepare(t, users[len(users)-1])
-			c.bootAgain(2, 1, "--network", "host")
+			bootBehind(c, like, 2, 1)
 			r := c.start(5*time.Minute, "-n", "2", "-ppn", "1", "--ckpt-interval", "1h", "--launcher", "pmi", "/usr/bin/python3", "-c", string(script), c.dir)
 			id := c.running()
 			for i, gate := range []string{"a", "b", "c"} {

@@ -17,7 +17,7 @@ server = socket.create_server(("127.0.0.1", 7000))
 socket.create_connection(server.getsockname()).send(b"arrived")
 print(server.accept()[0].recv(7).decode())`
 		c := prepare(t, u)
-		c.bootAgain(1, 0, "--network", "host")
+		c.bootAgain(1, 0)
 		if got := c.mpirun(time.Minute, "-n", "1", "unshare", "-Urn", "/usr/bin/python3", "-c", program); got != "arrived\n" {
 			t.Errorf("the program says %q", got)
 		}

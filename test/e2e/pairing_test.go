@@ -3,7 +3,6 @@ package e2e
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/lampause/lampause/test/tier"
 )
@@ -36,13 +35,10 @@ else:
 func TestPodsPairTheirConnections(t *testing.T) {
 	tier.Cluster(t)
 	t.Parallel()
-	for _, network := range tier.Names(t, 1, "host", "tap", "vxlan", "macvlan") {
+	for _, network := range tier.Names(t, 1, "open", "firewall") {
 		t.Run(network, func(t *testing.T) {
 			c := prepare(t, usersHere(t)[0])
-			if network == "tap" && c.command(time.Minute, "/bin/sh", "-c", ": <>/dev/net/tun").Run() != nil {
-				t.Skip("the user may not open /dev/net/tun")
-			}
-			c.bootAgain(2, 1, "--network", network)
+			bootBehind(c, network, 2, 1)
 			r := c.onTwoNodes(nil, `exec /usr/bin/python3 -c "$0"`, flood)
 			checkpoint := func(wantPair bool) {
 				t.Helper()

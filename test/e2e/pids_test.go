@@ -33,7 +33,7 @@ func TestPIDsInCluster(t *testing.T) {
 		c := prepare(t, u)
 		lamd := filepath.Join(c.dir, "lamd")
 		formattest.Must(t, os.WriteFile(lamd, fmt.Appendf(nil, fewPIDs, c.dir, c.bins), 0o755)) //nolint:gosec // another user runs it
-		c.must("lam", "boot", "--local", "2", "--spares", "2", "--daemon", lamd+" run --network macvlan")
+		c.must("lam", "boot", "--local", "2", "--spares", "2", "--daemon", lamd+" run")
 		for _, seed := range []string{"LAM_PID_SEED=a", "LAM_PID_SEED=b"} {
 			got := strings.Fields(c.mpirun(patience, "-n", "2", "-ppn", "1", "-x", seed, "/bin/sh", "-c", "echo $PMI_RANK:$$"))
 			pids := job.DrawPIDs(4096, []string{seed}).Assign([]job.Rank{0, 1}, 2, 0)

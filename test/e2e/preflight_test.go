@@ -72,15 +72,10 @@ func TestTrialRestore(t *testing.T) {
 	tryRestores(t)
 }
 
-func TestTrialRestoreInHostNetwork(t *testing.T) {
-	tier.Cluster(t)
-	tryRestores(t, "--network", "host")
-}
-
-func tryRestores(t *testing.T, bootFlags ...string) {
+func tryRestores(t *testing.T) {
 	asOneUser(t, func(t *testing.T, u user) {
 		c := prepare(t, u)
-		c.bootAgain(2, 1, bootFlags...)
+		c.bootAgain(2, 1)
 		s := c.startStaged("1\n2\n3\n", "--preflight")
 		c.wantTrials(s.id)
 		s.pass(0, 1, 2)

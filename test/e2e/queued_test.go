@@ -15,7 +15,7 @@ import (
 // Connections that wait for a busy rank to accept them are checkpointed, rolled back, moved and rebuilt.
 func TestQueuedConnections(t *testing.T) {
 	tier.Cluster(t)
-	for _, name := range tier.Names(t, 1, "host", "macvlan", "host+rhel8", "macvlan+rhel8", "host+rhel9") {
+	for _, name := range tier.Names(t, 1, "open", "firewall", "open+rhel8", "firewall+rhel8", "open+rhel9") {
 		t.Run(name, func(t *testing.T) {
 			network, kernel, imitated := strings.Cut(name, "+")
 			if imitated {
@@ -27,7 +27,7 @@ func TestQueuedConnections(t *testing.T) {
 			users := usersHere(t)
 			c := prepare(t, users[len(users)-1])
 			c.buildOpenMPI("testdata/queued.c")
-			c.bootAgain(2, 2, "--network", network)
+			bootBehind(c, network, 2, 2)
 			r := c.start(5*time.Minute, "-n", "2", "-ppn", "1", "--ckpt-interval", "1h", "queued.openmpi", c.dir)
 			r.awaitText("at a")
 			id := c.awaitNewestJob()

@@ -45,17 +45,10 @@ func TestJobPause(t *testing.T) {
 	asUsers(t, jobPause())
 }
 
-// The same over the network of real hosts.
-func TestJobPauseOverVxlan(t *testing.T) {
-	tier.Cluster(t)
-	t.Parallel()
-	asOneUser(t, jobPause("--network", "vxlan"))
-}
-
-func jobPause(network ...string) func(*testing.T, user) {
+func jobPause() func(*testing.T, user) {
 	return func(t *testing.T, u user) {
 		c := prepare(t, u)
-		c.bootAgain(2, 1, network...)
+		c.bootAgain(2, 1)
 		want := c.reference(2, 1, program(300))
 		r := c.start(3*time.Minute, mpirunArgs([]string{"-n", "2", "-ppn", "1", "--ckpt-interval", "500ms"}, program(300))...)
 		const id = job.ID(2)

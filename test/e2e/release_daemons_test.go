@@ -12,11 +12,18 @@ import (
 	"github.com/lampause/lampause/test/tier"
 )
 
+// anyDaemon runs the lamd that is its first argument, in the terms of its release.
+const anyDaemon = `lamd=$1; shift
+"$lamd" run -h 2>&1 | grep -q private-network && set -- $(echo "$@" | sed 's/--local/--network host/')
+exec "$lamd" run "$@"`
+
 // startUnderDaemons starts a job with the programs of from, in a cluster whose daemons can be replaced, and checkpoints it.
 func startUnderDaemons(c *cluster, from string) *stagedJob {
+	today := c
 	c = c.withPrograms(c.dir + "/bin")
 	release.Install(c.t, from, c.bins)
-	c.bootAgain(2, 1, "--network", job.NetworkHost, "--daemon", c.bins+"/lamd run --network "+job.NetworkHost)
+	formattest.Must(c.t, os.WriteFile(c.dir+"/daemon.sh", []byte(anyDaemon), 0o644))
+	today.bootAgain(2, 1, "--daemon", "/bin/sh "+c.dir+"/daemon.sh "+c.bins+"/lamd")
 	s := c.startStaged("")
 	c.must("lam", "checkpoint", s.id.String())
 	return s
@@ -66,7 +73,7 @@ func TestHaltEndsPodsOfAnotherBuild(t *testing.T) {
 		findInProc(c, s.dir+"/stages", 0)
 		s.run.wait()
 		printed := s.run.out.String()
-		s.c.bootAgain(2, 1, "--network", job.NetworkHost)
+		s.c.bootAgain(2, 1)
 		s.wantUndisturbed(printed + s.restartOn(s.c))
 	})
 }

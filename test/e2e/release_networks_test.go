@@ -40,7 +40,7 @@ func TestReleasedNetworks(t *testing.T) {
 					j := start(c)
 					j.printed = j.vacate()
 					j.replacePrograms()
-					c.bootAgain(2, 1, "--network", network)
+					bootBehind(c, map[bool]string{true: "firewall"}[network == "tap"], 2, 1) // why most jobs had the switch
 					j.resume()
 				})
 			})

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/lampause/lampause/bench"
+	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/mpi/companion"
 	"github.com/lampause/lampause/mpi/rankenv"
 	"github.com/lampause/lampause/test/formattest"
@@ -57,7 +59,6 @@ func (j *upgradedJob) resume() {
 	j.finish()
 }
 
-// The cluster that resumes the job has whatever network is an ordinary user's default today.
 func TestReleasedPromotedConnections(t *testing.T) {
 	tier.Site(t)
 	t.Parallel()
@@ -71,7 +72,7 @@ func TestReleasedPromotedConnections(t *testing.T) {
 		j := startInFlight(c)
 		c.await(releaseWait, "promoted connections", func() bool {
 			c.must("lam", "checkpoint", j.id.String())
-			return c.promotingCheckpoints(j.id) > 0
+			return slices.ContainsFunc(c.events(j.id), func(e control.Event) bool { return e.Data["promoted"] != nil })
 		})
 		j.printed = j.vacate()
 		if all := find(c.events(j.id), "checkpoint.committed"); all[len(all)-1].Data["promoted"] == nil {
@@ -110,7 +111,7 @@ func TestReleasedHostNetwork(t *testing.T) {
 		}
 		j.printed = j.vacate()
 		j.replacePrograms()
-		c.bootAgain(2, 1, "--network", "host")
+		c.bootAgain(2, 1)
 		j.resume()
 	})
 }

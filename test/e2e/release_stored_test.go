@@ -165,7 +165,7 @@ for word; do [ "$before" = --node ] && node=$word; before=$word; done
 [ -d "$from/$node/raft" ] && mkdir -p "$to/$node" && mv "$from/$node/raft" "$to/$node/"
 exec "$@"`
 	c.must("/bin/sh", "-c", `echo "$0" >daemon.sh`, daemon)
-	c.bootAgain(2, 1, "--daemon", fmt.Sprintf("/bin/sh %[1]s/daemon.sh %[1]s/%[2]s %[1]s/s %[3]s/lamd run --network macvlan", c.dir, source, c.bins))
+	c.bootAgain(2, 1, "--daemon", fmt.Sprintf("/bin/sh %[1]s/daemon.sh %[1]s/%[2]s %[1]s/s %[3]s/lamd run", c.dir, source, c.bins))
 }
 
 // dropCoveredEntries compacts the log in a raft directory up to its newest snapshot.

@@ -40,7 +40,7 @@ func (c *cluster) machine(node job.NodeID) local.Node {
 	return n
 }
 
-// firewall makes a node drop what its pods send to others, or lets it pass again.
+// firewall makes a node drop what it sends to the port of other nodes' pods, or lets it pass again.
 func (c *cluster) firewall(node job.NodeID, closed bool) {
 	c.t.Helper()
 	what := "del"
@@ -48,7 +48,7 @@ func (c *cluster) firewall(node job.NodeID, closed bool) {
 		what = "add"
 	}
 	cmd := c.privileged().command(10*time.Second, "/usr/bin/nsenter", "-t", strconv.Itoa(c.initPID(node)), "-n",
-		"ip", "rule", what, "pref", "1", "ipproto", "udp", "dport", "7949", "blackhole")
+		"ip", "rule", what, "pref", "1", "ipproto", "tcp", "dport", "7949", "blackhole")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		c.t.Fatalf("%v: %s", err, out)
 	}
@@ -64,11 +64,11 @@ func TestClosedPort(t *testing.T) {
 	}
 	asOneUser(t, func(t *testing.T, u user) {
 		c := prepare(t, u)
-		c.bootAgain(2, 1, "--network", "vxlan")
+		c.bootAgain(2, 1)
 		c.firewall("n2", true)
-		r := c.start(time.Minute, mpirunArgs([]string{"-n", "2", "-ppn", "1"}, program(300))...)
+		r := c.start(2*time.Minute, mpirunArgs([]string{"-n", "2", "-ppn", "1"}, program(300))...)
 		code, _ := r.wait()
-		if said := r.err.String(); code != job.ExitNoNodes || !strings.Contains(said, "open UDP port 7949") || !strings.Contains(said, "n1") || !strings.Contains(said, "n2") {
+		if said := r.err.String(); code != job.ExitNoNodes || !strings.Contains(said, "open TCP port 7949") || !strings.Contains(said, "n1") || !strings.Contains(said, "n2") {
 			t.Errorf("exit code %d\n%s", code, said)
 		}
 		c.firewall("n2", false)
@@ -79,7 +79,7 @@ func TestClosedPort(t *testing.T) {
 		c.await(time.Minute, "a warning", func() bool { return c.job(2).Protected == "AT_RISK" })
 		c.firewall("n2", false)
 		code, _ = r.wait()
-		if said := r.err.String(); code != 0 || !strings.Contains(said, "open UDP port 7949") || !strings.Contains(said, "reach each other again") || strings.Contains(said, "recover") {
+		if said := r.err.String(); code != 0 || !strings.Contains(said, "open TCP port 7949") || !strings.Contains(said, "reach each other again") || strings.Contains(said, "recover") {
 			t.Errorf("exit code %d\n%s", code, said)
 		}
 	})

@@ -165,7 +165,7 @@ func TestMoveKeepsOwnersOfSockets(t *testing.T) {
 	tier.Cluster(t)
 	asOneUser(t, func(t *testing.T, u user) {
 		s := prepareSized(t, u, 256, "owned=2 unowned=1")
-		s.bootAgain(2, 1, "--network", "host")
+		s.bootAgain(2, 1)
 		r := s.launch("mpirun -n 2 -ppn 1 --ckpt-interval 1h", s.argv...)
 		s.awaitLines(r, "ready", 2)
 		s.wantEnd(s.launch("lam drain", string(s.nodeOf(1, 1))), 0, "moved")

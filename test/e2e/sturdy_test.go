@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/test/formattest"
 	"github.com/lampause/lampause/test/progtest"
 	"github.com/lampause/lampause/test/tier"
@@ -31,7 +30,7 @@ func TestShortConnections(t *testing.T) {
 			asOneUser(t, func(t *testing.T, u user) {
 				c := prepare(t, u)
 				compile(t, c.dir+"/reports")
-				c.bootAgain(2, 1, "--network", job.NetworkHost)
+				c.bootAgain(2, 1)
 				for i, pause := range []string{"50000", "1000"} {
 					gate := fmt.Sprint(c.dir, "/gate", i)
 					r := c.start(3*time.Minute, "-n", "2", "-ppn", "1", "--ckpt-interval", "1h", c.dir+"/reports", gate, pause)
@@ -68,7 +67,7 @@ func TestRankKilledInACheckpoint(t *testing.T) {
 	asOneUser(t, func(t *testing.T, u user) {
 		needOpenMPI4(t)
 		c := prepare(t, u)
-		c.bootAgain(2, 1, "--network", job.NetworkHost)
+		c.bootAgain(2, 1)
 		r := c.start(5*time.Minute, "--launcher", "openmpi", "-n", "1", "--ckpt-interval", "1h", "/usr/bin/python3", "-c", threadedRank, c.dir+"/gate")
 		r.awaitText("alive")
 		id, random := c.awaitNewestJob(), rand.New(rand.NewPCG(1, 2))

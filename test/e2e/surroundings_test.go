@@ -2,12 +2,7 @@ package e2e
 
 import (
 	"os"
-	"strings"
 	"testing"
-	"time"
-
-	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/test/tier"
 )
 
 // observer prints what it sees of the site after each of the gates a and b in the directory $ARGV[0]. It keeps
@@ -42,28 +37,4 @@ func seesTheSite(t *testing.T, f *frontEnd) {
 	if got := f.finish("b", 0); got != want {
 		t.Errorf("got\n%swant\n%s%s", got, want, f.run.err.String())
 	}
-}
-
-// Pods get their addresses from --pod-range. Jobs that have the same ones stay apart, and a job keeps its own in
-// a cluster with another range.
-func TestPodRange(t *testing.T) {
-	tier.Cluster(t)
-	asOneUser(t, func(t *testing.T, u user) {
-		c := prepare(t, u)
-		for _, bad := range []string{"172.20.0.0/24", "10.64.0.0/10"} {
-			c.startCommand(time.Minute, "lam", "boot", "--local", "2", "--pod-range", bad).endsWith(job.ExitUsage)
-		}
-		c.bootAgain(2, 1, "--pod-range", "172.20.0.0/16")
-		s := c.startStaged("")
-		out := c.mpirun(time.Minute, "-n", "2", "-ppn", "1", "sh", "-c", "ring 2 >/dev/null && hostname -i")
-		if got := strings.Join(strings.Fields(sortedLines(out)), " "); got != "172.20.0.1 172.20.0.2" {
-			t.Errorf("the pods have the addresses %s", got)
-		}
-		s.pass(0)
-		s.awaitText("stage 1")
-		before := s.vacate()
-		c.must("lam", "halt")
-		c.bootAgain(2, 1)
-		s.wantUndisturbed(before + s.restartOn(c))
-	})
 }

@@ -46,7 +46,7 @@ func bootWithLesser(t *testing.T, u user, nodes, spares int, node job.NodeID) *c
 	if err := os.WriteFile(lamd, fmt.Appendf(nil, lesser, node, c.dir, missing, c.bins), 0o755); err != nil { //nolint:gosec // another user runs it
 		t.Fatal(err)
 	}
-	c.must("lam", "boot", "--local", fmt.Sprint(nodes), "--spares", fmt.Sprint(spares), "--daemon", lamd+" run --network macvlan")
+	c.must("lam", "boot", "--local", fmt.Sprint(nodes), "--spares", fmt.Sprint(spares), "--daemon", lamd+" run")
 	return c
 }
 

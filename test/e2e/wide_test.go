@@ -30,7 +30,7 @@ func TestManyConnectionsUnderSlurm(t *testing.T) {
 		return string(text)
 	}
 	defer func() { t.Log(read("err")) }()
-	id := c.SubmitBy([]string{c.Dir + "/lam", "sbatch", "--lam-network=host", "--lam-spares=1"},
+	id := c.SubmitBy([]string{c.Dir + "/lam", "sbatch", "--lam-spares=1"},
 		fmt.Sprintf("#!/bin/bash\nsrun -n 2 ./wide $(hostname) %d %d a b c\n", processes, each),
 		"--nodes=3", "--ntasks-per-node=1", "--mem=4G", "--no-kill", "--open-mode=append", "--output=out", "--error=err")
 	requeue := func() {

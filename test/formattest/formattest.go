@@ -16,7 +16,7 @@ import (
 const Newer = `{"version":99}`
 
 // Must ends the test at an error.
-func Must(t *testing.T, errs ...error) {
+func Must(t testing.TB, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)

@@ -22,6 +22,8 @@ import (
 	"github.com/lampause/lampause/intercept/netcall"
 	"github.com/lampause/lampause/internal/files/fileid"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/netnames"
+	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/mpi/rankenv"
 	"github.com/lampause/lampause/process/ptrace"
@@ -142,7 +144,7 @@ func startPod(t *testing.T, handler, dir string) *sandbox.Sandbox {
 	if handler == "network" {
 		calls, err := netcall.NewServer()
 		formattest.Must(t, err)
-		cfg.Host = &sandbox.Host{Name: "pod", Network: &netcall.Pod{Self: named, All: []netip.Addr{named}}}
+		cfg.Host = &sandbox.Host{Name: "pod", Network: &netcall.Pod{Self: named, Table: netnames.NewTable(job.PodAddress{IP: named}, []job.PodAddress{{IP: named}}, nil)}}
 		cfg.Calls = calls.File
 		go calls.Serve(t.Context(), func(c *netcall.Call) { go supervise(c) }) //nolint:errcheck // until the test ends
 	}

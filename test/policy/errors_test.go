@@ -111,8 +111,7 @@ func TestTextsRead(t *testing.T) {
 func TestErrorsTravelWithCodes(t *testing.T) {
 	ex := except(map[string]string{
 		"engine/pid1/wire.go":           "errors of the kernel; their code is the errno beside the text",
-		"lamd/peer/frames/switch.go":    "every failure of a switch is handled alike",
-		"lamd/peer/frames/wire.go":      "every carrier that is refused is handled alike",
+		"lamd/peer/podconn/wire.go":     "every carrier that is refused is handled alike",
 		"lamd/peer/nodeapi/messages.go": "a report of a copy, from whose other fields the leader makes the code",
 		"membership/tree/relay.go":      "only logged; the errors of requests are in the payload, with codes",
 	})

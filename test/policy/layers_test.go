@@ -40,7 +40,7 @@ lamd/boot lamd/api lamd/images lamd/leader/* lamd/node lamd/node/* lamd/pod
 lamd/pod/* lamd/lamdtest
 lamd/peer
 lamd/doctor lamd/gate
-lamd/nodelink lamd/internal
+lamd/internal
 
 engine
 

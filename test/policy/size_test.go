@@ -50,18 +50,17 @@ func TestSizes(t *testing.T) {
 func TestMethods(t *testing.T) {
 	larger := map[string]int{
 		"batch/internal/rerun/replay.History": 69,
-		"bench.speed":                         78,
+		"bench.speed":                         77,
 		"process/ptrace.Frozen":               202,
 		"process/fdkind.Inventory":            65,
 		"journal.Journal":                     89,
 		"journal/witness.caller":              73,
 		"journal/witness.request":             76,
-		"lamd/pod.supervisor":                 94,
+		"lamd/pod.supervisor":                 91,
 		"migrate.builder":                     75,
-		"pause.Pod":                           76,
-		"scheduler.State":                     62,
+		"pause.Pod":                           75,
 		"scheduler.txn":                       79,
-		"scheduler/conduct.conductor":         158,
+		"scheduler/conduct.conductor":         150,
 	}
 	methods := countMethods(source(t))
 	delete(methods, "internal/kernel.Sys") // one for each system call

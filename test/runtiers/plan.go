@@ -25,7 +25,7 @@ var exclusive = []string{
 // oneUser are packages that are not tested again as an ordinary user: they change users themselves, or
 // only compute. All others are, so that a new or moved package cannot be forgotten.
 var oneUser = []string{
-	"cmd/lam", "test/e2e", "lamd/boot/local", "lamd/nodelink", "lamd/pod",
+	"cmd/lam", "test/e2e", "lamd/boot/local", "lamd/pod",
 	"bench/eval", "bench/report", "bench/scale", "test/compat", "test/runtiers", "test/policy",
 	"membership", "membership/tree", "scheduler", "scheduler/conduct",
 }

@@ -16,11 +16,7 @@ func TestSecondNames(t *testing.T) {
 	c := slurmtest.StartSite(t, 2*s.needsNodes(), "KillWait=60", "MinJobAge=3600", firstJob)
 	c.AddNetwork()
 	install(t, c.Dir)
-	var stories []slurmtest.Story
-	for _, network := range []string{"host", "tap"} {
-		stories = append(stories, slurmtest.Story{Name: network, Nodes: s.needsNodes(), Tell: func(t *testing.T, c *slurmtest.Cluster) {
-			s.equalUnder(t, c, "lam", "sbatch", "--lam-network="+network)
-		}})
-	}
-	c.Beside(t, stories...)
+	c.Beside(t, slurmtest.Story{Name: "host", Nodes: s.needsNodes(), Tell: func(t *testing.T, c *slurmtest.Cluster) {
+		s.equalUnder(t, c, "lam", "sbatch")
+	}})
 }

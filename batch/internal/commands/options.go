@@ -28,14 +28,13 @@ type options struct {
 	quiet            bool
 	system           system.Settings
 	signals          []string
-	stdio            string       // name of the socket that our standard streams come from
-	spares           int          // of srun on several nodes
-	ports            string       // likewise: the range from which its clusters take their ports
-	network          networkFlags // likewise
-	fabric           fabric       // likewise
-	mpiLibrary       mpiLibrary   // likewise
-	oneNode          bool         // the user accepts that a job's other nodes stay idle
-	passWarning      bool         // as in script.Script
+	stdio            string     // name of the socket that our standard streams come from
+	spares           int        // of srun on several nodes
+	ports            string     // likewise: the range from which its clusters take their ports
+	fabric           fabric     // likewise
+	mpiLibrary       mpiLibrary // likewise
+	oneNode          bool       // the user accepts that a job's other nodes stay idle
+	passWarning      bool       // as in script.Script
 
 	given  func(flag string) bool // on the command line, or preset
 	flags  *pflag.FlagSet         // of a whole script
@@ -131,7 +130,7 @@ func (o *options) scriptFlags() *pflag.FlagSet {
 	_ = f.MarkHidden("lam-name") // the flag exists
 	f.IntVar(&o.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
 	f.StringVar(&o.ports, "lam-ports", cmdline.SharedPorts, "on several nodes, the job takes four free TCP and UDP ports from `FIRST-LAST`")
-	o.network.addTo(f)
+	cmdline.IgnoreNetworkFlags(f, "lam-network", "lam-promotion")
 	o.fabric.addTo(f)
 	o.mpiLibrary.addTo(f)
 	f.BoolVar(&o.passWarning, "lam-pass-warning", false, "pass on the signal that sbatch --signal sends before the time limit")
@@ -174,7 +173,6 @@ func (o *options) mpirunFlags() []string {
 	if o.files != "" {
 		flags = append(flags, "--files="+string(o.files))
 	}
-	flags = append(flags, o.network.mpirunFlags()...)
 	if o.fabric != "" {
 		flags = append(flags, "--fabric="+string(o.fabric))
 	}

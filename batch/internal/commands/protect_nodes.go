@@ -51,13 +51,8 @@ func (r *runner) protectOnHosts(ctx context.Context, run system.Run, argv []stri
 	return r.batchOn(ctx, cluster, argv)
 }
 
-// configure chooses the daemon of a cluster, its ports and the addresses of its pods.
-func (r *runner) configure(cluster *nodes.Engine) error {
-	pods, err := r.PodRange("")
-	if err != nil {
-		return err
-	}
-	cluster.On.Daemon = append(cluster.On.Daemon, cmdline.PodRangeArgs(pods)...)
+// configure chooses the daemon of a cluster, and its ports.
+func (r *runner) configure(cluster *nodes.Engine) (err error) {
 	if cluster.On.Lamd, err = r.Lamd(); err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ func newSrun(in *cmdline.Invocation) *cobra.Command {
 	r.opts.common(own)
 	own.IntVar(&r.opts.spares, "lam-spares", 0, "number of the job's nodes to keep as spares")
 	own.StringVar(&r.opts.ports, "lam-ports", cmdline.SharedPorts, "on several nodes, each program takes four free TCP and UDP ports from `FIRST-LAST`")
-	r.opts.network.addTo(own)
+	cmdline.IgnoreNetworkFlags(own, "lam-network", "lam-promotion")
 	r.opts.fabric.addTo(own)
 	r.opts.mpiLibrary.addTo(own)
 	cmd := &cobra.Command{

@@ -66,8 +66,7 @@ func (c Caller) ForScript(ctx context.Context, a system.Allocation, all []system
 }
 
 // SetHosts sets On to a cluster in directories that only the job of key has: a user's jobs may share hosts, and the hosts
-// may share $TMPDIR. Its pods use the hosts' network or TAP links, as clusters that share a host cannot both have
-// the port of VXLAN.
+// may share $TMPDIR.
 func (n *Engine) SetHosts(key string, all []system.Host, spares int, launch system.Launch) {
 	name := paths.BatchName(n.Env.UID, key)
 	in := func(key, otherwise string) string {
@@ -77,10 +76,10 @@ func (n *Engine) SetHosts(key string, all []system.Host, spares int, launch syst
 		return filepath.Join(otherwise, name)
 	}
 	n.On = hosts.Options{
-		Spares: spares, Network: "tap", Version: version.Build().String(), Wait: local.DefaultWait,
+		Spares: spares, Version: version.Build().String(), Wait: local.DefaultWait,
 		RuntimeDir: in("LAM_RUNTIME_DIR", "/tmp"), StateDir: in("LAM_STATE_DIR", n.Env.Temp) + "-state-" + paths.HostField,
-		Daemon:   []string{hosts.PreferHostNetwork, "--hang-grace=40s"}, // a batch system suspends and resumes the nodes of a job many seconds apart
-		Say:      func(string) {},                                       // the script's output is the program's
+		Daemon:   []string{"--hang-grace=40s"}, // a batch system suspends and resumes the nodes of a job many seconds apart
+		Say:      func(string) {},              // the script's output is the program's
 		Launcher: launch.Each, LaunchAll: launch.All,
 	}
 	for _, h := range all {

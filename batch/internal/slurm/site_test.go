@@ -37,10 +37,7 @@ func TestScriptsOnNodes(t *testing.T) {
 		{Name: "many-steps", Nodes: 4, Tell: runsManySteps},
 		{Name: "no-disk", Nodes: 3, Tell: hasNoDisk},
 		{Name: "one-step", Nodes: 5, Tell: sharesOneStep},
-		{Name: "network", Nodes: 2, Tell: choosesNetwork},
-		{Name: "promoted-sbatch", Nodes: 3, Tell: isPromoted([]string{"env", "LAM_BATCH_NETWORK=tap", "lam", "sbatch"}, "srun")},
-		{Name: "promoted-two-nodes", Nodes: 2, Tell: isPromoted([]string{"lam", "sbatch", "--lam-network=tap"}, "srun")},
-		{Name: "promoted-srun", Nodes: 3, Tell: isPromoted([]string{"sbatch"}, "lam srun --lam-network=tap")},
+		{Name: "network", Nodes: 2, Tell: passesFirewall},
 		{Name: "own-output", Nodes: 2, Tell: readsOwnOutput},
 		{Name: "signals", Nodes: 2, Tell: getsSignals},
 		{Name: "suspended-one-node", Nodes: 1, Tell: isSuspended},
@@ -153,18 +150,6 @@ func sharesOneStep(t *testing.T, c *slurmtest.Cluster) {
 	said := wantOutput(t, c, "out", "task\ntask\ntask\n")
 	if steps := slices.DeleteFunc(c.Usage(id), func(u slurmtest.Usage) bool { return u.Name != "lamd" }); len(steps) != 1 {
 		t.Errorf("steps of daemons: %v\n%s", steps, said)
-	}
-}
-
-// isPromoted: on the switch, the connections of each step move to the hosts' own TCP.
-func isPromoted(submit []string, srun string) func(*testing.T, *slurmtest.Cluster) {
-	return func(t *testing.T, c *slurmtest.Cluster) {
-		progtest.NeedMPI(t)
-		must(t, progtest.BuildMPI(t.Context(), ".", filepath.Join(c.Dir, "promoted"), "testdata/promoted.c"))
-		script := "#!/bin/bash\nset -e\n" + strings.Repeat(srun+" "+filepath.Join(c.Dir, "promoted")+"\n", 2)
-		id := c.SubmitBy(submit, script, fmt.Sprint("--nodes=", len(c.Nodes)), "--output=out")
-		c.Await(id, limit, "COMPLETED")
-		wantOutput(t, c, "out", "promoted\npromoted\n")
 	}
 }
 

@@ -12,20 +12,6 @@ import (
 	"github.com/lampause/lampause/process/ptrace"
 )
 
-// Accepts is the handler for a pod with a network namespace. Once a checkpoint has taken connections out of a listener's
-// queue, the supervisor makes the calls of accept(2).
-type Accepts struct{ *Network }
-
-// Rules implements intercept.Handler.
-func (Accepts) Rules() []intercept.Rule {
-	return []intercept.Rule{intercept.On(unix.SYS_ACCEPT), intercept.On(unix.SYS_ACCEPT4)}
-}
-
-// Handle implements intercept.Handler.
-func (a Accepts) Handle(c *intercept.Call) bool {
-	return (c.NR == unix.SYS_ACCEPT || c.NR == unix.SYS_ACCEPT4) && a.supervisor.WantsAccepts() && a.Network.Handle(c)
-}
-
 // acceptCall is accept(2) or accept4(2).
 type acceptCall struct {
 	*socketCall

@@ -88,6 +88,9 @@ func (h *Histories) Handle(c *intercept.Call) bool {
 	if c.EnsureProgress() {
 		change := h.digestChange(c)
 		h.record(c, true, func(inode uint64) { h.noteChange(c.Thread.ID, inode, change) })
+		if _, names := findInterfaceOffset(c); names { // Network may have to translate it
+			return false
+		}
 		c.Continue()
 	}
 	return true

@@ -15,7 +15,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
-// MPI libraries publish the addresses of their interfaces. In a pod without a network namespace they must find the pod's
+// MPI libraries publish the addresses of their interfaces. In a pod they must find the pod's
 // own, wherever it runs, and no other than those and the loopback's. They ask by ioctl(2), or through rtnetlink(7). A
 // filter cannot tell what kind a socket is, so routing sockets get numbers of their own.
 const (

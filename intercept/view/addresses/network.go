@@ -19,10 +19,10 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
-// Network is the handler for a pod without a network namespace, whose socket calls the supervisor makes.
+// Network is the handler for a pod, whose socket calls the supervisor makes.
 type Network struct {
 	netcall.Pod
-	Histories *Histories // nil with Accepts
+	Histories *Histories
 
 	supervisor *netcall.Client
 	place      atomic.Pointer[place] // see findPlace
@@ -85,6 +85,8 @@ func (c *socketCall) decode() func() {
 		if c.ReadWords(1, name[:]) == nil {
 			return c.decodeAddressed(name[0], int(int32(name[1]))) //nolint:gosec // a socklen_t
 		}
+	case unix.SYS_SETSOCKOPT:
+		return (multicastCall{c}).decode()
 	case unix.SYS_LISTEN:
 		if c.identify() == "TCP" {
 			return func() { c.forward(netcall.Request{Op: netcall.Listen, Backlog: c.Int(1)}) }

@@ -39,10 +39,10 @@ func Keys() []string {
 	return []string{
 		"backing", "batch_dir", "batch_exit_zero", "batch_fabric", "batch_files", "batch_files_aside_limit", "batch_files_dir", "batch_files_exempt", "batch_grace",
 		"batch_interval", "batch_keep", "batch_margin", "batch_max_runs", "batch_max_time",
-		"batch_network", "batch_one_node", "batch_ports", "batch_preflight", "batch_promotion", "batch_quiet", "batch_requeue",
+		"batch_one_node", "batch_ports", "batch_preflight", "batch_quiet", "batch_requeue",
 		"batch_signal", "batch_spares", "batch_time_left", "ckpt_interval", "ckpt_signal", "class", "crash_retries",
-		"fabric", "files", "lamd", "launcher", "metrics", "network", "no_quorum", "no_spare", "on_failure", "output", "pod_range",
-		"promotion", "replicas", "runtime_dir", "spares", "state_dir", "urgent_group", "warm_spare",
+		"fabric", "files", "lamd", "launcher", "metrics", "no_quorum", "no_spare", "on_failure", "output",
+		"replicas", "runtime_dir", "spares", "state_dir", "urgent_group", "warm_spare",
 	}
 }
 
@@ -141,6 +141,9 @@ func (s *Settings) add(file string, b []byte) error {
 		source := file
 		if line := lineOf(b, key); line > 0 {
 			source += ":" + strconv.Itoa(line)
+		}
+		if slices.Contains([]string{"batch_network", "batch_promotion", "network", "pod_range", "promotion"}, key) {
+			continue // of release 0.5, whose queued jobs read this file when they start
 		}
 		if !slices.Contains(Keys(), key) {
 			hint := "known are " + strings.Join(Keys(), ", ")

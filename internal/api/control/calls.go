@@ -139,9 +139,6 @@ func (c *Client) Leave(ctx context.Context, node job.NodeID) error {
 func (c *Client) Submit(ctx context.Context, spec job.Spec) (job.ID, error) {
 	var s Submitted
 	err := c.call(ctx, request{method: http.MethodPost, path: "/v1/jobs", key: rand.Text(), in: spec, again: true, silence: answerTimeout}, &s)
-	if s.Notice != "" && c.Notice != nil {
-		c.Notice(s.Notice)
-	}
 	return s.Job, err
 }
 

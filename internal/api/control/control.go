@@ -47,7 +47,7 @@ type Node struct {
 	PIDMax  int          `json:"pid_max,omitempty"` // of its kernel; 0: not known
 	RDMA    []string     `json:"rdma,omitempty"`    // links by which programs could talk without TCP; ranks need --fabric
 	TCP     job.Speed    `json:"tcp,omitzero"`      // between the hosts, as measured when they were booted
-	Network string       `json:"network,omitempty"` // kind of the links of its pods: macvlan vxlan tap host
+	Network string       `json:"network,omitempty"` // always "host"
 	Ranks   []string     `json:"ranks"`             // "JOB:RANK"
 	Jobs    []job.ID     `json:"job"`
 	Boot    job.Boot     `json:"boot"`
@@ -155,7 +155,6 @@ type Submitted struct {
 	Printed string `json:"printed,omitempty"`
 	Unread  string `json:"unread,omitempty"`
 	Normal  string `json:"normal,omitempty"`
-	Notice  string `json:"notice,omitempty"` // what the user should know of the job's network
 }
 
 // Checkpointed answers a checkpoint request once the epoch is committed.

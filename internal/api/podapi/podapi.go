@@ -44,24 +44,23 @@ type Header struct {
 // lamd before it forks the supervisor.
 type PodSpec struct {
 	Header
-	Build     string             `json:"build"` // of lamd, as it prints its version
-	Spec      job.Spec           `json:"spec"`
-	Node      job.NodeID         `json:"node"`
-	Boot      job.Boot           `json:"boot,omitempty"` // boot of Node that the log placed the pod on; any other boot refuses the pod
-	Placement job.PodPlacement   `json:"placement"`
-	Book      []job.PodAddress   `json:"book"`      // all pods of the job
-	Layout    []job.PodPlacement `json:"layout"`    // all pods of the job: PMI_process_mapping
-	ImageDir  string             `json:"image_dir"` // LAM_STATE_DIR/jobs/JOB, exists, 0700
-	TmpDir    string             `json:"tmp_dir"`   // becomes $TMPDIR of the ranks, private to the pod
-	Restore   bool               `json:"restore"`   // build the pod but start no ranks: a restore follows
-	LeaseMS   int64              `json:"lease_ms"`  // lease length, 0 = no fencing (tests)
-	OrphanMS  int64              `json:"orphan_ms"` // how long a pod without a lease waits for one before it ends, 0 = the default
-	LinkReady bool               `json:"link_ready"`
+	Build      string             `json:"build"` // of lamd, as it prints its version
+	Spec       job.Spec           `json:"spec"`
+	Node       job.NodeID         `json:"node"`
+	Boot       job.Boot           `json:"boot,omitempty"` // boot of Node that the log placed the pod on; any other boot refuses the pod
+	Placement  job.PodPlacement   `json:"placement"`
+	Book       []job.PodAddress   `json:"book"`        // all pods of the job
+	Layout     []job.PodPlacement `json:"layout"`      // all pods of the job: PMI_process_mapping
+	ImageDir   string             `json:"image_dir"`   // LAM_STATE_DIR/jobs/JOB, exists, 0700
+	TmpDir     string             `json:"tmp_dir"`     // becomes $TMPDIR of the ranks, private to the pod
+	Restore    bool               `json:"restore"`     // build the pod but start no ranks: a restore follows
+	LeaseMS    int64              `json:"lease_ms"`    // lease length, 0 = no fencing (tests)
+	OrphanMS   int64              `json:"orphan_ms"`   // how long a pod without a lease waits for one before it ends, 0 = the default
+	DaemonPort uint16             `json:"daemon_port"` // at which the daemons of all nodes take connections for pods
 	// LamdSocket is lamd's socket, for PathBarrier; empty for DIR/../../lamd.sock.
 	LamdSocket string `json:"lamd_socket,omitempty"`
 
-	Polled    job.PolledLimit `json:"polled,omitzero"`      // of the batch job that the node is part of
-	HostLinks []string        `json:"host_links,omitempty"` // names of the node's network interfaces, which get the pod's address
+	Polled job.PolledLimit `json:"polled,omitzero"` // of the batch job that the node is part of
 
 	Crowded bool `json:"crowded,omitempty"` // the node shares its cores with very many others, see job.Machine.Crowded
 	Standby bool `json:"standby,omitempty"` // with Restore: built ahead of its incarnation, see PathStandby
@@ -105,7 +104,7 @@ const (
 	OpFiles    Op = "files"    // roll the job's files back to Epoch; nothing else changes them until all pods have answered
 	OpRollback Op = "rollback" // memory, files and every connection back to Epoch, in place
 	OpRestore  Op = "restore"  // rebuild every rank of the pod from the image of Epoch
-	OpRelease  Op = "release"  // leave repair mode, refill send queues, resume
+	OpRelease  Op = "release"  // write the bytes in flight again, resume
 )
 
 // Other ops.
@@ -128,7 +127,6 @@ type PhaseRequest struct {
 	Claim      string           `json:"claim,omitempty"`      // Files: the same for all pods, and unique to this attempt
 	Oldest     job.Epoch        `json:"oldest,omitempty"`     // CaptureSend, Commit: the oldest epoch that the job may still return to; epochs held only by a shared directory count only at Commit
 	Suspended  bool             `json:"suspended,omitempty"`  // Resume, Release: the ranks stay stopped, and execute nothing before OpContinue
-	Promote    bool             `json:"promote,omitempty"`    // Resume: connections between pods move to the hosts' own network first; the same for all pods
 
 	// Live is set in a move, whose epoch is on no disk. From its Freeze on the ranks stand, even after Resume,
 	// until an Abandon, the deadline, or the Release of the recovery that follows. Write goes only to the pods
@@ -160,7 +158,6 @@ type PhaseReply struct {
 	Bytes     int64              `json:"bytes,omitempty"`
 	Backing   string             `json:"backing,omitempty"`    // CaptureRecv: how the memory was kept, and why
 	Copies    int64              `json:"copies,omitempty"`     // Write: bytes taken by copies of the ranks' memory
-	Promoted  int                `json:"promoted,omitempty"`   // Resume: the pod's ends of connections that are on the hosts' own network
 	Held      bool               `json:"held,omitempty"`       // CaptureRecv, Resume: the ranks wait for their image
 	StoodMS   float64            `json:"stood_ms,omitempty"`   // Write: for how long they did
 	LostRanks []job.Rank         `json:"lost_ranks,omitempty"` // ranks that could not be put back: to be restored as lost
@@ -279,7 +276,7 @@ type Silence struct {
 
 // Other paths of a supervisor:
 //
-//	POST /v1/link    Link: the link of the pod is in its network namespace
+//	POST /v1/link    Link
 //	POST /v1/signal  Signal
 //	POST /v1/stdin?offset=N[&eof=1]  raw bytes for rank 0, at offset N of stdin
 //	GET  /v1/fences  []Barrier: every barrier at which the pod ever arrived, with
@@ -307,11 +304,8 @@ const (
 	PathKill     = "/v1/kill"
 )
 
-// Link tells the supervisor which interface of its network namespace is the
-// pod's; the supervisor names it eth0 and configures it.
+// Link tells the supervisor to let the other pods reach it.
 type Link struct {
-	Name string `json:"name"`
-
 	// For a standby, which thereby becomes the pod of its recovery.
 	Header *Header          `json:"header,omitempty"`
 	Book   []job.PodAddress `json:"book,omitempty"`

@@ -60,3 +60,13 @@ func Interfaces() (all []job.Interface) {
 	}
 	return all
 }
+
+// FindInterface returns the name of the interface that has an address of this host, or "".
+func FindInterface(a netip.Addr) string {
+	for _, i := range Interfaces() {
+		if i.Prefix.Addr() == a {
+			return i.Name
+		}
+	}
+	return ""
+}

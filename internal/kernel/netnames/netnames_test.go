@@ -23,9 +23,8 @@ func parseHost(text string) (host job.NodeAddresses) {
 }
 
 // Pods 0 and 1 share a host, which has a server. Pod 3 has no docker0.
-func TestRedirects(t *testing.T) {
+func TestPodOfSharedAddresses(t *testing.T) {
 	shared := parseHost("ib0=10.0.0.1/24 docker0=172.17.0.1/16")
-	shared.Services = []uint16{6817}
 	hosts := []job.NodeAddresses{shared, shared, parseHost("ib0=10.0.0.2/24 docker0=172.17.0.1/16"), parseHost("ib0=10.0.0.3/24")}
 	var book []job.PodAddress
 	for i := range byte(4) {
@@ -35,16 +34,15 @@ func TestRedirects(t *testing.T) {
 		pod      int
 		to, want string
 	}{
-		{1, "10.0.0.1:7000", "192.0.2.1"},
-		{2, "10.0.0.1:7000", "192.0.2.0"},
-		{2, "172.17.0.1:7000", "192.0.2.2"},
-		{3, "172.17.0.1:7000", "172.17.0.1"},
-		{2, "10.0.0.1:6817", "10.0.0.1"},
-		{0, "10.0.0.2:6817", "192.0.2.2"},
-		{0, "10.0.0.2:22", "10.0.0.2"},
-		{0, "10.0.0.9:7000", "10.0.0.9"},
+		{1, "10.0.0.1", "192.0.2.1"},
+		{2, "10.0.0.1", "192.0.2.0"},
+		{2, "172.17.0.1", "192.0.2.2"},
+		{3, "172.17.0.1", "172.17.0.1"},
+		{0, "10.0.0.2", "192.0.2.2"},
+		{0, "10.0.0.9", "10.0.0.9"},
 	} {
-		if got := NewRedirects(book[c.pod], book, hosts).Replace(netip.MustParseAddrPort(c.to), true); got.Addr().String() != c.want {
+		table := NewTable(book[c.pod], book, hosts)
+		if got := table.PodOf(netip.MustParseAddr(c.to)); got.String() != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}

@@ -79,3 +79,13 @@ func (t *Table) Source(to netip.Addr) netip.Addr {
 	}
 	return from
 }
+
+// IsBroadcast reports whether an address is that of all hosts, or of all in a subnet of the pod's first host. A job that
+// began in network namespaces, up to release 0.5, had a /16 instead.
+func (t *Table) IsBroadcast(a netip.Addr) bool {
+	isLast := func(i job.Interface) bool {
+		return i.Prefix.Bits() < 31 && i.Prefix.Contains(a) && !i.Prefix.Contains(a.Next())
+	}
+	ownSubnet := !slices.ContainsFunc(t.Own, func(i job.Interface) bool { return i.Prefix.Addr() == t.Self })
+	return a.Is4() && (!a.Next().IsValid() || slices.ContainsFunc(t.Own, isLast) || ownSubnet && isLast(job.Interface{Prefix: netip.PrefixFrom(t.Self, 16)}))
+}

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/netip"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -50,19 +51,6 @@ func ParseSockets(text string) (all []Socket) {
 	return all
 }
 
-// SNMPCounter returns a number of /proc/net/snmp (proc_pid_net(5)), which has for each protocol a
-// line of names, then one of numbers.
-func SNMPCounter(snmp, protocol, name string) (n uint64) {
-	_, lines, _ := strings.Cut(snmp, protocol+": ")
-	names, lines, _ := strings.Cut(lines, "\n"+protocol+": ")
-	numbers, _, _ := strings.Cut(lines, "\n")
-	values := strings.Fields(numbers)
-	if i := slices.Index(strings.Fields(names), name); i >= 0 && i < len(values) {
-		n, _ = strconv.ParseUint(values[i], 10, 64) // the kernel writes numbers
-	}
-	return n
-}
-
 // RawPeer returns the address that the raw socket with the inode ino is connected to, the zero
 // value for none. getpeername(2) does not report it unless connect(2) was given a port.
 //
@@ -95,4 +83,16 @@ func RawPeer(family int, ino uint64) (netip.Addr, error) {
 		return netip.Addr{}, fmt.Errorf("%s: address %q", path, text)
 	}
 	return netip.Addr{}, fmt.Errorf("%s: socket %d: %w", path, ino, unix.ENOENT)
+}
+
+// CountUnrouted returns how many IPv4 packets of the caller's network namespace have had no route. /proc/net/snmp has for
+// each protocol a line of names, then one of numbers (proc_pid_net(5)).
+func CountUnrouted() (n uint64) {
+	snmp, _ := os.ReadFile("/proc/self/net/snmp") // else none are known
+	names, lines, _ := strings.Cut(string(snmp), "\n")
+	values := strings.Fields(lines)
+	if i := slices.Index(strings.Fields(names), "OutNoRoutes"); i >= 0 && i < len(values) {
+		n, _ = strconv.ParseUint(values[i], 10, 64) // the kernel writes numbers
+	}
+	return n
 }

@@ -28,8 +28,6 @@ import (
 	"github.com/lampause/lampause/lamd/boot/local"
 	"github.com/lampause/lampause/lamd/boot/logind"
 	"github.com/lampause/lampause/lamd/doctor"
-	"github.com/lampause/lampause/lamd/nodelink"
-	"github.com/lampause/lampause/lamd/peer/netprobe"
 	"github.com/lampause/lampause/mpi/fabriccheck"
 )
 
@@ -37,8 +35,8 @@ import (
 // launcher. It answers requests until it is told to keep the node that it started, or until
 // its input ends, in which case it undoes all that it did.
 func AgentMain(ctx context.Context, args []string, in io.Reader, out io.Writer, version string) int {
-	if len(args) == 3 && args[0] == stageOf {
-		return examineStage(ctx, args[1], args[2], in, out)
+	if len(args) == 2 && args[0] == stageOf {
+		return examineStage(ctx, args[1], in, out)
 	}
 	if at := slices.Index(args, connectBack); at >= 0 {
 		c, err := dialCaller(ctx, args[at+1:])
@@ -53,7 +51,7 @@ func AgentMain(ctx context.Context, args []string, in io.Reader, out io.Writer, 
 }
 
 func converse(ctx context.Context, args []string, in io.Reader, out io.Writer, version string) int {
-	a := &agent{version: version, shipped: slices.Contains(args, Shipped), told: make(chan os.Signal, 1), fabric: doctor.NewFabricEnd()}
+	a := &agent{version: version, shipped: slices.Contains(args, Shipped), told: make(chan os.Signal, 1)}
 	defer a.undo()
 	requests := read(ctx, in)
 	look := time.NewTicker(lookEvery)
@@ -151,7 +149,6 @@ type agent struct {
 	stalled    []string // as in lookOrder
 	rota       rota
 
-	probe  netprobe.Host
 	trial  trial.Host
 	fabric fabriccheck.End
 }
@@ -187,8 +184,6 @@ func (a *agent) do(ctx context.Context, r request) (any, error) {
 		})
 	case doReach:
 		return with(r, func(o reachOrder) ([]unreached, error) { return reach(ctx, o), nil })
-	case doProbe:
-		return with(r, func(o probeOrder) (netprobe.Reply, error) { a.probe.Addr = o.Addr; return a.probe.Do(ctx, o.Request) })
 	case doMeasure:
 		return with(r, func(to netip.AddrPort) (job.Speed, error) { return measure(ctx, to) })
 	case doStart:
@@ -265,15 +260,9 @@ func (a *agent) look(ctx context.Context, o lookOrder) (Facts, error) {
 	if err := logind.Outlive(ctx); err != nil { // this session ends with the booting command
 		return f, apierror.New(apierror.Refused, "%w", err).WithExit(job.ExitPermission)
 	}
-	f.Offers, f.RDMA = here.Offers(), nodelink.RDMA()
+	f.Offers, f.RDMA = here.Offers(), fabriccheck.RDMA()
 	if f.Links, err = links(); err != nil {
 		return f, err
-	}
-	f.NoNetNS = kernel.ForbidsNetwork()
-	if tun, err := os.OpenFile("/dev/net/tun", os.O_RDWR, 0); err != nil {
-		f.NoTap = err.Error()
-	} else {
-		_ = tun.Close()
 	}
 	if err := f.place(o); err != nil {
 		return f, err

@@ -47,7 +47,6 @@ type Options struct {
 	Ship       bool     // the hosts do not have it: it is copied to them
 	Version    string   // of this program
 	Net        netip.Prefix
-	Network    string   // of pods, as lamd's --network; "" = what the user may have
 	Ports      Ports    // range from which the cluster takes free ports; none: the default ports
 	RuntimeDir string   // on all hosts, "" = their default
 	StateDir   string   // likewise
@@ -348,51 +347,8 @@ func (b *boot) alike() []error {
 	return errs
 }
 
-// usualNetwork is the default for how pods reach pods on other hosts: an ordinary user may
-// not create links on the hosts.
-func usualNetwork(uid int) string {
-	if uid != 0 {
-		return "tap"
-	}
-	return "vxlan"
-}
-
-// settleNetwork chooses how pods reach those of other hosts.
-func (b *boot) settleNetwork() {
-	if b.o.Network == "" {
-		if b.o.Network = usualNetwork(b.hosts[0].facts.UID); b.o.Network == job.NetworkTap {
-			b.o.Daemon = append(slices.Clip(b.o.Daemon), PreferHostNetwork)
-		}
-	}
-	if i := slices.IndexFunc(b.hosts, func(h *host) bool { return h.facts.NoNetNS }); i >= 0 && b.roll == nil && b.o.Network != "host" {
-		b.o.Network = "host"
-		b.say("%s forbids network namespaces, so ranks use the hosts' own network", b.hosts[i].entry.Host)
-	}
-	onlyFallback := b.o.Network == job.NetworkTap && slices.Contains(b.o.Daemon, PreferHostNetwork)
-	if onlyFallback && b.roll == nil && slices.ContainsFunc(b.hosts, func(h *host) bool { return h.facts.NoTap != "" }) {
-		b.o.Network = job.NetworkHost
-	}
-}
-
-// tappable refuses hosts where an ordinary user's pods would have no network.
-func (b *boot) tappable() error {
-	return b.each(func(h *host) error {
-		if b.o.Network != "host" && h.facts.NoNetNS {
-			return apierror.New(apierror.Refused, "it forbids network namespaces, which the ranks of this cluster have: boot a new one with all hosts").WithExit(job.ExitPermission)
-		}
-		if b.o.Network == "tap" && h.facts.NoTap != "" {
-			return apierror.New(apierror.Refused, "ranks would have no network: %s; `chmod 666 /dev/net/tun` as root, which is the default of most systems, lets users have one", h.facts.NoTap).WithExit(job.ExitPermission)
-		}
-		return nil
-	})
-}
-
 // connect finds a network over which every host reaches the others.
 func (b *boot) connect(ctx context.Context) error {
-	b.settleNetwork()
-	if err := b.tappable(); err != nil {
-		return err
-	}
 	ways, err := b.ways(ctx)
 	if err != nil {
 		return err
@@ -507,8 +463,8 @@ func (b *boot) found() error {
 		return err
 	}
 	b.roll = &roll{
-		Authority: authority, Version: b.o.Version, RuntimeDir: b.o.RuntimeDir, StateDir: b.o.StateDir, Network: b.o.Network,
-		Options: append([]string{"--network", b.o.Network, "--tcp", b.speed.String(), "--port", strconv.Itoa(b.ports.TCP[0])}, b.o.Daemon...),
+		Authority: authority, Version: b.o.Version, RuntimeDir: b.o.RuntimeDir, StateDir: b.o.StateDir,
+		Options: append([]string{"--tcp", b.speed.String(), "--port", strconv.Itoa(b.ports.TCP[0])}, b.o.Daemon...),
 	}
 	return nil
 }

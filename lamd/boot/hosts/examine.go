@@ -102,7 +102,7 @@ func (b *boot) examine(ctx context.Context, h *host) (all []Finding, fits bool) 
 		say("own disk", doctor.Warn, n, "set LAM_STATE_DIR to a directory that each host has for itself")
 	}
 	var results []doctor.Result
-	if err := h.s.ask(ctx, doExamine, examineOrder{h.facts.Dirs, b.o.Network, fabricSettings()}, &results); err != nil {
+	if err := h.s.ask(ctx, doExamine, examineOrder{h.facts.Dirs, fabricSettings()}, &results); err != nil {
 		return append(all, finding(h, "examination", err)), false
 	}
 	for _, r := range results {
@@ -138,12 +138,11 @@ func (b *boot) processors() []Finding {
 // connections tries the networks between the hosts. The first that connects all is the one
 // that Boot would take.
 func (b *boot) connections(ctx context.Context) []Finding {
-	b.settleNetwork()
 	ways, err := b.ways(ctx)
 	if err != nil {
 		return []Finding{finding(nil, "network", err)}
 	}
-	var all, ofJobs []Finding
+	var all []Finding
 	taken := false
 	for _, w := range ways {
 		f := Finding{Result: doctor.Result{Check: "network " + w.name, Status: doctor.OK, Detail: "connects all hosts, too"}}
@@ -153,7 +152,6 @@ func (b *boot) connections(ctx context.Context) []Finding {
 		case !taken:
 			taken = true
 			f.Detail = fmt.Sprintf("is taken; TCP between the hosts: %v", b.measure(ctx))
-			ofJobs = append(ofJobs, b.examineJobNetwork(ctx))
 		}
 		all = append(all, f)
 	}
@@ -162,42 +160,33 @@ func (b *boot) connections(ctx context.Context) []Finding {
 			all[i].Status = doctor.Warn // this network is not needed
 		}
 	}
-	return append(all, ofJobs...)
+	return all
 }
 
-// examineOrder has an agent try what a node needs, with a kind of network for its pods.
+// examineOrder has an agent try what a node needs.
 type examineOrder struct {
 	paths.Dirs
-	Network string `json:"network,omitempty"` // "" = what the user may have
 
 	FabricSettings []string `json:"fabric_settings,omitempty"`
 }
 
-// stageOf is an argument of the agent, before the name of a stage of package doctor and
-// the kind of network.
+// stageOf is an argument of the agent, before the name of a stage of package doctor.
 const stageOf = "--stage"
 
 func examineHere(ctx context.Context, o examineOrder) []doctor.Result {
-	var notes []doctor.Result
-	if o.Network == "" {
-		o.Network = usualNetwork(os.Geteuid())
-		if tun := doctor.Tun(); o.Network == job.NetworkTap && tun.Status != doctor.OK { // as in settleNetwork
-			o.Network, notes = job.NetworkHost, append(notes, tun)
-		}
-	}
-	return append(doctor.Run(ctx, examiner(o)), notes...)
+	return doctor.Run(ctx, examiner(o))
 }
 
 func examiner(o examineOrder) doctor.Config {
 	return doctor.Config{
-		Stage:   func(name string) []string { return []string{"/proc/self/exe", "agent", stageOf, name, o.Network} },
-		Runtime: o.Runtime, State: o.State, Network: o.Network, FabricSettings: o.FabricSettings,
+		Stage:   func(name string) []string { return []string{"/proc/self/exe", "agent", stageOf, name} },
+		Runtime: o.Runtime, State: o.State, Host: true, FabricSettings: o.FabricSettings,
 	}
 }
 
 // examineStage is what the agent's program does when examineHere executes it again.
-func examineStage(ctx context.Context, name, network string, in io.Reader, out io.Writer) int {
-	if err := examiner(examineOrder{Network: network}).RunStage(ctx, name, in, out); err != nil {
+func examineStage(ctx context.Context, name string, in io.Reader, out io.Writer) int {
+	if err := examiner(examineOrder{}).RunStage(ctx, name, in, out); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return job.ExitInternal
 	}

@@ -34,7 +34,6 @@ func Grow(ctx context.Context, o Options) ([]control.Node, error) {
 	if err := b.roll.save(b.o); err != nil {
 		return nil, err
 	}
-	b.warnOfNewHosts(ctx)
 	return nodes, b.keep(ctx)
 }
 
@@ -73,7 +72,7 @@ func (b *boot) find(ctx context.Context) error {
 	if b.roll.Version != b.o.Version {
 		return apierror.New(apierror.Refused, "the cluster runs %s, this is %s: use the lam that booted it", b.roll.Version, b.o.Version).WithExit(job.ExitConfig)
 	}
-	b.o.RuntimeDir, b.o.StateDir, b.o.Network = b.roll.RuntimeDir, b.roll.StateDir, b.roll.Network
+	b.o.RuntimeDir, b.o.StateDir = b.roll.RuntimeDir, b.roll.StateDir
 	return nil
 }
 

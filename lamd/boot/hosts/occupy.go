@@ -14,8 +14,8 @@ import (
 	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/boot/keep"
-	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/lamd/peer/nodeapi"
+	"github.com/lampause/lampause/lamd/peer/podconn"
 	"github.com/lampause/lampause/membership"
 	"github.com/lampause/lampause/scheduler"
 )
@@ -129,16 +129,10 @@ func (b *boot) listen(ctx context.Context, word string) (busy bool, err error) {
 func (b *boot) settlePorts(first int) {
 	port := func(usual int) int { return first + usual - membership.DefaultPort }
 	b.ports = portList{
-		TCP: []int{port(membership.DefaultPort), port(scheduler.Port), port(nodeapi.Port)},
+		TCP: []int{port(membership.DefaultPort), port(scheduler.Port), port(nodeapi.Port), port(podconn.Port)},
 		UDP: []int{port(membership.DefaultPort)},
 	}
-	switch b.o.Network {
-	case "vxlan", "auto":
-		b.ports.UDP = append(b.ports.UDP, nodelink.VxlanPort)
-	case "tap", "host":
-		b.ports.TCP = append(b.ports.TCP, port(nodelink.TapPort))
-		if b.o.Ports != (Ports{}) {
-			b.ports.Kept = port(nodelink.VxlanPort)
-		}
+	if b.o.Ports != (Ports{}) {
+		b.ports.Kept = port(podconn.Port)
 	}
 }

@@ -38,7 +38,7 @@ func TestOccupy(t *testing.T) {
 	errs := make([]error, len(both))
 	var done sync.WaitGroup
 	for i := range both {
-		b := &boot{o: Options{Ports: from, Network: "tap"}}
+		b := &boot{o: Options{Ports: from}}
 		both[i] = b
 		for _, a := range at {
 			s, err := call(t.Context(), a.String(), []string{os.Args[0], "agent"})
@@ -66,7 +66,7 @@ func TestOccupy(t *testing.T) {
 // TestKept: a cluster keeps its ports while its daemon is away. Others do not even try them, as
 // the daemon may be about to start.
 func TestKept(t *testing.T) {
-	b := &boot{o: Options{Ports: Ports{7950, 7953}, Network: "tap"}}
+	b := &boot{o: Options{Ports: Ports{7950, 7953}}}
 	b.settlePorts(7950)
 	order := listenOrder{loopback()[0], "word", b.ports}
 	p, err := listen(context.Background(), order)
@@ -103,7 +103,7 @@ func TestBootAfterHalt(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.close()
-	b := &boot{o: Options{Network: "host"}, hosts: []*host{{s: s, addr: at}}}
+	b := &boot{hosts: []*host{{s: s, addr: at}}}
 	if err := b.occupy(t.Context(), "word"); err == nil || !strings.Contains(err.Error(), "TCP port 7947 ") {
 		t.Errorf("beside a daemon: %v", err)
 	}

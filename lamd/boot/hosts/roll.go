@@ -22,7 +22,6 @@ type roll struct {
 	Version    string           `json:"version"` // of the daemons
 	RuntimeDir string           `json:"runtime_dir,omitempty"`
 	StateDir   string           `json:"state_dir,omitempty"`
-	Network    string           `json:"network"`
 	Options    []string         `json:"options"` // of lamd run
 	Hosts      []entered        `json:"hosts"`   // whether they live or not
 }

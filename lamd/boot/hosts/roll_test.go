@@ -39,7 +39,7 @@ func TestRolls(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &roll{Authority: authority, Version: "v1", Network: "tap", Options: []string{"--network", "tap"}}
+		r := &roll{Authority: authority, Version: "v1", Options: []string{"--port", "7950"}}
 		for _, h := range hosts {
 			r.enter(h, netip.MustParseAddr("10.0.0.1"))
 			r.enter(h, netip.MustParseAddr("10.0.0.2")) // has another address now

@@ -9,7 +9,6 @@ import (
 	"github.com/lampause/lampause/internal/api/paths"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/boot/local"
-	"github.com/lampause/lampause/lamd/peer/netprobe"
 )
 
 // Protocol is the version of what booting command and agents say to each other.
@@ -23,7 +22,6 @@ const (
 	doFabric  = "fabric"  // fabriccheck.Order -> fabriccheck.Answer
 	doListen  = "listen"  // listenOrder -> nothing
 	doReach   = "reach"   // reachOrder -> []unreached
-	doProbe   = "probe"   // probeOrder -> netprobe.Reply
 	doMeasure = "measure" // netip.AddrPort, where another agent listens -> job.Speed
 	doStart   = "start"   // local.HostConfig -> job.Boot
 	doNodes   = "nodes"   // nothing -> []control.Node
@@ -75,9 +73,7 @@ type Facts struct {
 	Links   []Link `json:"links"`
 	Lamd    string `json:"lamd"`
 	paths.Dirs
-	FreeBytes uint64       `json:"free_bytes"`          // where the state is
-	NoTap     string       `json:"no_tap,omitempty"`    // why there are no links in user space
-	NoNetNS   bool         `json:"no_net_ns,omitempty"` // network namespaces are forbidden
+	FreeBytes uint64       `json:"free_bytes"` // where the state is
 	RDMA      []string     `json:"rdma,omitempty"`
 	Notes     []string     `json:"notes,omitempty"`
 	Offers    *job.Machine `json:"offers"`            // to programs
@@ -122,12 +118,6 @@ type reachOrder struct {
 	Ports   portList     `json:"ports"`
 	Others  []local.Node `json:"others"`
 	Daemons []local.Node `json:"daemons,omitempty"`
-}
-
-// probeOrder is a request to the netprobe.Host at an address.
-type probeOrder struct {
-	Addr netip.Addr `json:"addr"`
-	netprobe.Request
 }
 
 // unreached is a port that did not answer.

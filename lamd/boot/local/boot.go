@@ -35,16 +35,14 @@ type Options struct {
 	Nodes  int        // compute nodes, 1 or more
 	Spares int        // nodes that run no ranks until one is needed
 
-	Slots   int          // ranks per node, default the number of cores
-	Lamd    string       // the lamd program
-	Network string       // how pods are linked, as in `lamd run --network`, default macvlan
-	Daemon  []string     // program and first arguments of a node's daemon, default the same run
-	Subnet  netip.Prefix // a /16, default DefaultSubnet
-	MTU     int          // of all links in bytes, default defaultMTU
-	Wait    time.Duration
+	Slots  int          // ranks per node, default the number of cores
+	Lamd   string       // the lamd program
+	Daemon []string     // program and first arguments of a node's daemon, default lamd run
+	Subnet netip.Prefix // a /16, default DefaultSubnet
+	MTU    int          // of all links in bytes, default defaultMTU
+	Wait   time.Duration
 
-	PodRange job.PodRange // addresses for pods
-	More     []string     // further arguments of each daemon
+	More []string // further arguments of each daemon
 }
 
 // DefaultWait is how long Boot waits for all nodes to be alive.
@@ -82,14 +80,7 @@ func (o *Options) complete() error {
 	o.Subnet = o.Subnet.Masked()
 	o.MTU, o.Wait = cmp.Or(o.MTU, defaultMTU), cmp.Or(o.Wait, DefaultWait)
 	if len(o.Daemon) == 0 {
-		o.Network = cmp.Or(o.Network, "macvlan")
-		o.Daemon = []string{keep.Self, "run", "--network", o.Network}
-	}
-	if o.PodRange != "" {
-		if o.PodRange.Prefix().Overlaps(o.Subnet) {
-			return refuse(job.ExitUsage, "pod range %s overlaps the nodes' subnet %v: change --pod-range or --subnet", o.PodRange, o.Subnet)
-		}
-		o.Daemon = append(o.Daemon, "--pod-range", string(o.PodRange))
+		o.Daemon = []string{keep.Self, "run"}
 	}
 	o.Daemon = append(o.Daemon, o.More...)
 	all := names(o.Nodes, o.Spares)

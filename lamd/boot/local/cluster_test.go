@@ -21,7 +21,7 @@ import (
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/api/paths"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/nodelink"
+	"github.com/lampause/lampause/lamd/gate"
 	"github.com/lampause/lampause/test/progtest"
 	"github.com/lampause/lampause/test/tier"
 )
@@ -197,7 +197,7 @@ func TestBootShowsRealNodes(t *testing.T) {
 		}
 		// Where links can be made, there is one to the outside.
 		for _, l := range []*[]string{&i.Links, &i.Sys} {
-			*l = slices.DeleteFunc(*l, func(name string) bool { return name == nodelink.WayOut })
+			*l = slices.DeleteFunc(*l, func(name string) bool { return name == gate.WayOut })
 		}
 		slices.Sort(i.Links)
 		if i.Hostname != string(n.Node) || i.PPID != 1 || !slices.Equal(i.Links, []string{"eth0", "lo"}) {

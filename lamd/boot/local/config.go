@@ -48,6 +48,7 @@ type nodeConfig struct {
 	Daemon  []string     `json:"daemon"`          // complete but for --session
 	TmpDir  string       `json:"tmp_dir"`
 	State   string       `json:"state"`   // the node's state directory
+	Runtime string       `json:"runtime"` // the node's runtime directory
 	Session uint64       `json:"session"` // of the first daemon
 }
 

@@ -66,7 +66,7 @@ const fakePort = "7948"
 // GET /boot over the nodes' network.
 func fakeDaemon(args []string) int {
 	fs := flag.NewFlagSet("run", flag.ExitOnError)
-	fs.String("network", "", "")
+	fs.String("identity", "", "")
 	node := fs.String("node", "", "")
 	addr := fs.String("addr", "", "")
 	run := fs.String("runtime-dir", "", "")
@@ -75,7 +75,7 @@ func fakeDaemon(args []string) int {
 	boot := fs.Uint64("boot", 0, "")
 	session := fs.Uint64("session", 0, "")
 	_ = fs.Int("slots", 0, "")
-	_ = fs.Bool("private-network", false, "")
+	_ = fs.Bool("local", false, "")
 	spare := fs.Bool("spare", false, "")
 	_ = fs.Parse(args)
 	if *state == "" || *session == 0 {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/internal/api/paths"
+	"github.com/lampause/lampause/internal/api/trust"
 	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/internal/unixsock"
@@ -67,9 +68,10 @@ func HolderMain(ctx context.Context, log zerolog.Logger) int {
 // Lock order: op before mu. op serialises boot, fail, revive and halt; mu
 // guards cluster and is never held across a wait.
 type holder struct {
-	log  zerolog.Logger
-	cfg  holderConfig
-	gate *os.File // for the nodes
+	log       zerolog.Logger
+	cfg       holderConfig
+	gate      *os.File // for the nodes
+	authority *trust.Authority
 
 	op       sync.Mutex
 	machines []*machine // fixed after setUp
@@ -102,6 +104,9 @@ func (h *holder) setUp(ctx context.Context) error {
 		return err
 	}
 	var err error
+	if h.authority, err = trust.Found(); err != nil {
+		return err
+	}
 	if h.listener, err = unixsock.Listen("unix", h.cfg.ClusterSocket(), 0o600); err != nil {
 		return fmt.Errorf("control socket: %w", err)
 	}

@@ -53,8 +53,7 @@ const (
 	nodeLinkName = "eth0"
 )
 
-// DefaultSubnet is where nodes (10.77.0.11 and up) live. The pods of each job have
-// a network of their own, in Options.PodRange.
+// DefaultSubnet is where nodes (10.77.0.11 and up) live.
 func DefaultSubnet() netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 77, 0, 0}), prefixBits)
 }

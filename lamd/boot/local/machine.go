@@ -17,9 +17,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/vishvananda/netlink"
+
 	"github.com/lampause/lampause/internal/base/statefile"
 	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/internal/files/unmapped"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/boot/keep"
@@ -66,7 +69,7 @@ func (m *machine) powerOn(ctx context.Context) error {
 	return nil
 }
 
-// prepare makes the node's directories and takes the next boot number.
+// prepare makes the node's directories and certificate, and takes the next boot number.
 func (m *machine) prepare() (job.Boot, error) {
 	d := m.h.cfg.Dirs
 	for _, dir := range []string{d.Pods(m.id), d.NodeTmp(m.id)} {
@@ -82,8 +85,17 @@ func (m *machine) prepare() (job.Boot, error) {
 	if err := os.Remove(d.NodeSocket(m.id)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return 0, err
 	}
+	id, err := m.h.authority.Admit(m.id, address(m.h.cfg.Subnet, m.index))
+	if err == nil {
+		err = id.Save(m.identityPath())
+	}
+	if err != nil {
+		return 0, err
+	}
 	return nextBoot(d.NodeState(m.id))
 }
+
+func (m *machine) identityPath() string { return filepath.Join(m.h.cfg.Dirs.Node(m.id), "identity") }
 
 // start starts the node-init, which waits for its configuration.
 func (m *machine) start(ctx context.Context) (reports, cfg *os.File, err error) {
@@ -155,6 +167,7 @@ func (m *machine) connect(ctx context.Context, boot job.Boot, cfg, reports *os.F
 	n := m.h.snapshot().Nodes[m.index]
 	err := json.NewEncoder(cfg).Encode(nodeConfig{
 		Node:    m.id,
+		Runtime: m.h.cfg.Dirs.Node(m.id),
 		Addr:    netip.PrefixFrom(n.Addr, m.h.cfg.Subnet.Bits()),
 		Known:   known(m.h.cfg.Subnet, len(m.h.machines)),
 		Daemon:  m.daemonArgs(n, boot),
@@ -226,7 +239,7 @@ func (m *machine) daemonArgs(n Node, boot job.Boot) []string {
 		"--runtime-dir", c.Dirs.Node(m.id),
 		"--state-dir", c.NodeState(m.id),
 		"--peers", m.h.peers(),
-		"--private-network",
+		"--identity", m.identityPath(), "--local",
 		"--boot", strconv.FormatUint(uint64(boot), 10),
 		"--slots", strconv.Itoa(c.Slots))
 	if n.Role == roleSpare {
@@ -246,10 +259,12 @@ func (m *machine) powerOff() error {
 	if !m.alive() {
 		return nil
 	}
-	// Before the node is ready its InitPID is 0, and nothing in it uses the network.
-	networks, err := namespacesBelow(m.h.snapshot().Nodes[m.index].InitPID)
+	network, linkErr := m.openNetwork()
 	m.h.update(m.index, func(n *Node) { n.OffAt = time.Now() })
-	linkErr := errors.Join(err, unplug(networks))
+	if network != nil { // nothing that the processes send when they die, no FIN and no RST, leaves the node
+		defer network.Close() //nolint:errcheck // read only
+		linkErr = atLink(network, nodeLinkName, (*netlink.Handle).LinkSetDown)
+	}
 	if err := m.init.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return errors.Join(linkErr, fmt.Errorf("kill node-init: %w", err))
 	}
@@ -258,12 +273,23 @@ func (m *machine) powerOff() error {
 	case <-time.After(powerOnLimit):
 		return errors.Join(linkErr, fmt.Errorf("processes are still there after %v", powerOnLimit))
 	}
-	if err := forgetConnections(networks, m.h.log); err != nil {
-		m.h.log.Warn().Err(err).Str("node", string(m.id)).Msg("connections of the node may live on for a while")
+	if network != nil { // orphaned sockets would hold memory and the namespace for minutes
+		if _, err := kernel.New(nil).TCPDestroyAll(int(network.Fd())); err != nil { //nolint:gosec // a descriptor
+			m.h.log.Warn().Err(err).Str("node", string(m.id)).Msg("connections of the node may live on for a while")
+		}
 	}
 	// Remove what a host's /run would lose as well. Logs stay, for reading.
 	_ = os.Remove(m.h.cfg.NodeSocket(m.id))
 	return linkErr
+}
+
+// openNetwork opens the node's network namespace; nil before the node is ready, when nothing uses it, or after its end.
+func (m *machine) openNetwork() (*os.File, error) {
+	f, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", m.h.snapshot().Nodes[m.index].InitPID))
+	if errors.Is(err, os.ErrNotExist) {
+		err = nil
+	}
+	return f, err
 }
 
 // shutDown asks the node to end and turns the power off when it does not.

@@ -13,14 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/lamd/gate"
-	"github.com/lampause/lampause/lamd/nodelink"
 )
 
 // The network of a local cluster is one link of the holder, the switch: every
-// node's and every pod's link is a macvlan in bridge mode on it. (A macvlan
-// that is made on another one hangs on the link below that: nodelink.Macvlan,
-// which makes pods' links on their nodes' in the same way as on a real host,
-// finds the switch by itself.) A packet goes from one such link straight to the
+// node's link is a macvlan in bridge mode on it. A packet goes from one such link straight to the
 // other, through one receive queue. Measured on a 4-core VM between ranks on
 // two nodes, 8-byte messages of MPICH in half a round trip: 5.0 us, as over the
 // loopback link (4.9 us); with a bridge and a veth per node 6.9 us.
@@ -69,24 +65,13 @@ func addNodeLink(i, pid, mtu int) error {
 	return nil
 }
 
-// unplug takes the links of network namespaces down at once: nothing that
-// their processes send when they die, no FIN and no RST, leaves them any more.
-// It does what it can and returns every error.
-func unplug(namespaces []*os.File) error {
-	var errs []error
-	for _, f := range namespaces {
-		errs = append(errs, atLink(f, nodeLinkName, (*netlink.Handle).LinkSetDown))
-	}
-	return errors.Join(errs...)
-}
-
 // removeLinks removes the links of one network namespace. The gate, which has the other
 // end of the way out, lets go of the namespace then.
 func removeLinks(namespace *os.File) error {
-	return errors.Join(atLink(namespace, nodeLinkName, (*netlink.Handle).LinkDel), atLink(namespace, nodelink.WayOut, (*netlink.Handle).LinkDel))
+	return errors.Join(atLink(namespace, nodeLinkName, (*netlink.Handle).LinkDel), atLink(namespace, gate.WayOut, (*netlink.Handle).LinkDel))
 }
 
-// atLink applies f to a link of a node or pod in its network namespace, if there is one.
+// atLink applies f to a link of a node in its network namespace, if there is one.
 func atLink(namespace *os.File, name string, f func(*netlink.Handle, netlink.Link) error) error {
 	// This path also works with the host's /proc.
 	here, err := os.Open("/proc/thread-self/ns/net")
@@ -174,19 +159,9 @@ func configureNodeNet(addr netip.Prefix, known []netip.Addr) error {
 	return nil
 }
 
-// shutOutPods makes a node accept packets only from addresses that it reaches over its
-// link. The links of pods hang on the same switch, and a rank that binds a socket to its
-// link would reach the daemon, which trusts any peer on that network. Source: rp_filter in
-// the kernel's ip-sysctl.rst; the larger of the two values counts.
-func shutOutPods() error {
-	const conf = "/proc/sys/net/ipv4/conf/"
-	return errors.Join(os.WriteFile(conf+"all/rp_filter", []byte("0"), 0), os.WriteFile(conf+nodeLinkName+"/rp_filter", []byte("1"), 0))
-}
-
-// openGate lets a node reach what its machine does. Its pods do so through the node, as on
-// a real host.
+// openGate lets a node reach what its machine does.
 func openGate(self netip.Addr) error {
-	link, err := nodelink.MakeWayOut(self)
+	link, err := gate.MakeWayOut(self)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package local
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"syscall"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/boot/keep"
+	"github.com/lampause/lampause/lamd/gate"
 )
 
 // NodeMain is `lamd node`: pid 1 of a node of a local cluster. It finishes the
@@ -70,10 +72,8 @@ func (n *nodeInit) setUp() error {
 	if err := configureNodeNet(n.cfg.Addr, n.cfg.Known); err != nil {
 		return err
 	}
-	if err := shutOutPods(); err != nil {
-		warn("a filter against packets of ranks", err)
-	}
-	if err := openGate(n.cfg.Addr.Addr()); err != nil {
+	shut := openGate(n.cfg.Addr.Addr())
+	if err := errors.Join(shut, gate.RecordFailure(n.cfg.Runtime, shut)); err != nil {
 		warn("a way to the outside", err)
 	}
 	if err := os.MkdirAll(n.cfg.TmpDir, 0o700); err != nil {

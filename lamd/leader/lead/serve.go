@@ -183,7 +183,7 @@ func belongs(j *scheduler.Job, k nodeapi.PodKey, ask nodeapi.LeaseAsk) bool {
 // Nothing hides the end of a connection in the hosts' network from ranks that run.
 func awaitsStop(st *scheduler.State, j *scheduler.Job, k nodeapi.PodKey, ask nodeapi.LeaseAsk) bool {
 	old := scheduler.OldPod{Pod: k.Pod, Place: scheduler.NodeRef{Node: ask.Node, Boot: ask.Boot}}
-	return j.Recovery != nil && j.Spec.HasHostConnections() && st.IsAlive(old.Place) && slices.Contains(j.Recovery.Old, old) && !belongs(j, k, ask)
+	return j.Recovery != nil && st.IsAlive(old.Place) && slices.Contains(j.Recovery.Old, old) && !belongs(j, k, ask)
 }
 
 // barrier waits until every pod of the job has arrived.

@@ -64,15 +64,14 @@ func TestGrant(t *testing.T) {
 	}
 }
 
-// Ranks in the hosts' network would see the end of a replaced pod. Only on a node that counts as dead is it stale at once.
+// Ranks would see the end of a replaced pod. Only on a node that counts as dead is it stale at once.
 func TestReplacedPodAwaitsTheStopOfTheOthers(t *testing.T) {
 	ask := nodeapi.LeaseAsk{Node: "n1", Boot: 4, Pods: []nodeapi.PodKey{{Job: 7, Built: 2}}}
 	for _, c := range []struct {
-		promote bool
-		boot    job.Boot
-		stale   int
-	}{{true, 4, 0}, {true, 5, 1}, {false, 4, 1}} {
-		j := &scheduler.Job{ID: 7, Spec: job.Spec{Promote: c.promote}, Pods: []scheduler.Pod{{Node: "n2", Boot: 1, Built: 3}}}
+		boot  job.Boot
+		stale int
+	}{{4, 0}, {5, 1}} {
+		j := &scheduler.Job{ID: 7, Pods: []scheduler.Pod{{Node: "n2", Boot: 1, Built: 3}}}
 		j.Recovery = &scheduler.Recovery{Old: []scheduler.OldPod{{Place: scheduler.NodeRef{Node: "n1", Boot: 4}}}}
 		st := &scheduler.State{Jobs: map[job.ID]*scheduler.Job{7: j}, Nodes: map[job.NodeID]scheduler.Node{"n1": {ID: "n1", Boot: c.boot, State: scheduler.Alive}}}
 		if g := grant(st, ask, 5, true, nil); len(g.Stale) != c.stale || len(g.Headers) > 0 {

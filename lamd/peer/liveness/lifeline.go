@@ -1,4 +1,4 @@
-// Package liveness tells the pods of a job in the hosts' network that one of them has died, long before the leader can.
+// Package liveness tells the pods of a job that one of them has died, long before the leader can.
 // They stop their processes, which would otherwise see their connections end, and fail.
 //
 // A lifeline is an idle TCP connection between two supervisors. The kernel closes it when a supervisor is killed. Each pod
@@ -46,7 +46,6 @@ type Set struct {
 	dismissed map[string]bool         // by MAC
 	lost      map[string]bool         // likewise
 	lines     map[job.PodIndex]*line
-	target    *target // nil before Follow
 	ended     bool
 }
 
@@ -79,21 +78,14 @@ func Near(self job.PodIndex, n int) []job.PodIndex {
 }
 
 // Follow connects to the new neighbours in an address book, in the background.
-//
-// Expected errors: those of listen(2).
-func (s *Set) Follow(book []job.PodAddress) (err error) {
+func (s *Set) Follow(book []job.PodAddress) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	own := slices.IndexFunc(book, func(a job.PodAddress) bool { return a.Pod == s.cfg.Pod })
 	if s.ended || own < 0 || len(book) < 2 {
-		return nil
+		return
 	}
-	if s.target == nil {
-		s.self = book[own]
-		if s.target, err = listenForProbes(s.self.Host); err != nil {
-			return err
-		}
-	}
+	s.self = book[own]
 	clear(s.pods)
 	near := Near(s.cfg.Pod, len(book))
 	for _, a := range book {
@@ -108,7 +100,6 @@ func (s *Set) Follow(book []job.PodAddress) (err error) {
 		old.close()
 		s.lines[a.Pod] = s.startLine(a)
 	}
-	return nil
 }
 
 // Dismiss forgets the present builds of the pods that a recovery replaces. Unless other pods are lost, too, it calls Continue.
@@ -156,7 +147,6 @@ func (s *Set) Close() {
 	for _, l := range s.lines {
 		l.close()
 	}
-	s.target.close()
 }
 
 // noteLoss stops the processes of this pod, and tells the neighbours.
@@ -191,8 +181,8 @@ const connectLimit = 20 * time.Second
 
 var errNotWatched = errors.New("the pod is starting or has been replaced")
 
-// findTarget returns where a neighbour takes probes; the zero value if it has never been reached.
-func (s *Set) findTarget(pod netip.Addr) (netip.AddrPort, error) {
+// findTarget returns the host of a neighbour; the zero value if it has never been reached.
+func (s *Set) findTarget(pod netip.Addr) (netip.Addr, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.lines {
@@ -200,5 +190,5 @@ func (s *Set) findTarget(pod netip.Addr) (netip.AddrPort, error) {
 			return l.target, nil
 		}
 	}
-	return netip.AddrPort{}, errNotWatched
+	return netip.Addr{}, errNotWatched
 }

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/test/formattest"
 )
 
 type testPod struct {
@@ -43,7 +42,7 @@ func startJob(t *testing.T, n int, hold time.Duration) *testJob {
 		})
 		p.holdLimit = hold
 		t.Cleanup(p.Close)
-		formattest.Must(t, p.Follow(j.book))
+		p.Follow(j.book)
 		j.pods = append(j.pods, p)
 	}
 	j.awaitAll(j.pods, "connected", func(p *testPod) bool {

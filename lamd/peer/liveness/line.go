@@ -19,7 +19,6 @@ import (
 // message is a line of JSON on a lifeline. Builds are named by their MAC.
 type message struct {
 	Hello string `json:"hello,omitempty"` // the sender, in the first message
-	Port  uint16 `json:"port,omitempty"`  // with Hello: where it takes probes
 	Lost  string `json:"lost,omitempty"`
 	Bye   bool   `json:"bye,omitempty"` // the end of the lifeline is no loss
 }
@@ -30,8 +29,8 @@ type line struct {
 	cancel context.CancelFunc
 	done   <-chan struct{}
 
-	conn        net.Conn // nil while there is none
-	target      netip.AddrPort
+	conn        net.Conn   // nil while there is none
+	target      netip.Addr // peer.Host, once it has been reached
 	closed      bool
 	unreachable bool // no connection could be made for connectLimit
 }
@@ -86,7 +85,7 @@ func (s *Set) serve(l *line, conn net.Conn) {
 	if !l.closed {
 		l.conn = conn
 	}
-	greeted := l.send(message{Hello: s.self.MAC, Port: s.target.port})
+	greeted := l.send(message{Hello: s.self.MAC})
 	s.mu.Unlock()
 	final := greeted && s.receive(l, json.NewDecoder(conn))
 	s.mu.Lock()
@@ -104,7 +103,7 @@ func (s *Set) receive(l *line, in *json.Decoder) (final bool) {
 		return false
 	}
 	s.mu.Lock()
-	l.target = netip.AddrPortFrom(l.peer.Host, hello.Port)
+	l.target = l.peer.Host
 	s.mu.Unlock()
 	for {
 		var m message

@@ -1,7 +1,7 @@
 package nodeapi
 
 import (
-	"github.com/lampause/lampause/lamd/nodelink"
+	"github.com/lampause/lampause/lamd/peer/podconn"
 	"github.com/lampause/lampause/membership"
 	"github.com/lampause/lampause/scheduler"
 )
@@ -16,8 +16,8 @@ func PortUse(port int) string {
 		return "the log of the cluster"
 	case Port:
 		return "what daemons ask each other"
-	case nodelink.TapPort: // VXLAN has the same one
-		return "the packets of pods"
+	case podconn.Port:
+		return "the connections of pods"
 	}
 	return ""
 }

@@ -22,7 +22,6 @@ type lists struct {
 	lost      []job.PodIndex
 	hosts     []job.HostSlots
 	hostnames []string
-	addresses []netip.Addr
 	first     []job.NodeAddresses
 }
 
@@ -30,8 +29,8 @@ type lists struct {
 func swapLists(body any, l lists) (_ any, had lists) {
 	switch b := body.(type) {
 	case podapi.PodSpec:
-		had = lists{book: b.Book, layout: b.Layout, hosts: b.Spec.Hosts, hostnames: b.Spec.Hostnames, addresses: b.Spec.HostAddresses, first: b.Spec.FirstHosts}
-		b.Spec.HostAddresses, b.Spec.FirstHosts = l.addresses, l.first
+		had = lists{book: b.Book, layout: b.Layout, hosts: b.Spec.Hosts, hostnames: b.Spec.Hostnames, first: b.Spec.FirstHosts}
+		b.Spec.FirstHosts = l.first
 		b.Book, b.Layout, b.Spec.Hosts, b.Spec.Hostnames = l.book, l.layout, l.hosts, l.hostnames
 		return b, had
 	case podapi.PhaseRequest:
@@ -59,8 +58,7 @@ type ranges struct {
 	Hosts     []run[job.HostSlots] `json:"hosts,omitempty"`
 	Hostnames []run[string]        `json:"hostnames,omitempty"`
 
-	Addresses []run[netip.Addr]        `json:"addresses,omitempty"`
-	First     []run[job.NodeAddresses] `json:"first,omitempty"`
+	First []run[job.NodeAddresses] `json:"first,omitempty"`
 }
 
 // run is an entry, and how many more follow from it.
@@ -118,7 +116,7 @@ func (k *Packer) rangesOf(l lists, spec bool) *ranges {
 
 func (l lists) fold(spec bool) *ranges {
 	r := &ranges{Spec: spec, Lost: fold(l.lost, nextPod), Hosts: fold(l.hosts, nextHost), Hostnames: fold(l.hostnames, nextName)}
-	r.Addresses, r.First = fold(l.addresses, netip.Addr.Next), fold(l.first, nextNodeAddresses)
+	r.First = fold(l.first, nextNodeAddresses)
 	book, names, hosts := slices.Clone(l.book), make([]string, len(l.book)), make([]netip.Addr, len(l.book))
 	for i := range book {
 		names[i], hosts[i], book[i].Hostname, book[i].Host = book[i].Hostname, book[i].Host, "", netip.Addr{}
@@ -140,7 +138,7 @@ func (r *ranges) fill(body json.RawMessage) (json.RawMessage, error) {
 	l := lists{
 		book: unfold(r.Book, nextAddress), layout: unfold(r.Layout, r.nextPlacement),
 		lost: unfold(r.Lost, nextPod), hosts: unfold(r.Hosts, nextHost), hostnames: unfold(r.Hostnames, nextName),
-		addresses: unfold(r.Addresses, netip.Addr.Next), first: unfold(r.First, nextNodeAddresses),
+		first: unfold(r.First, nextNodeAddresses),
 	}
 	names, hosts, nodes := unfold(r.BookNames, nextName), unfold(r.BookHosts, netip.Addr.Next), unfold(r.LayoutNodes, nextName)
 	if len(names) != len(l.book) || len(hosts) != len(l.book) || len(nodes) != len(l.layout) {

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"os"
 	"sync/atomic"
 	"time"
@@ -22,11 +21,9 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/files/fileid"
-	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
-	"github.com/lampause/lampause/lamd/nodelink"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process"
 	"github.com/lampause/lampause/process/ptrace"
@@ -34,7 +31,7 @@ import (
 	"github.com/lampause/lampause/process/socket"
 )
 
-// Config is what an Engine needs. All fields but Hosted, Queues and Identities are required.
+// Config is what an Engine needs. All fields but Identities are required.
 type Config struct {
 	Pod       podapi.PodSpec
 	Ranks     func() []Rank
@@ -44,13 +41,8 @@ type Config struct {
 	Undone    func(path string) bool    // likewise
 	Scratch   *scratch.Tracker          // likewise
 	Overdue   func() bool               // the lease ran out so long ago that the pod may have been replaced
-	Hosts     socket.Hosts              // for a job whose connections are promoted
-	Promotes  func(pid int) bool        // whose connections these are; nil for all processes
+	Streams   *socket.Streams
 	Log       zerolog.Logger
-
-	// Hosted makes the streams of a pod without a network namespace.
-	Hosted func(*socket.Streams) (*socket.Streams, error)
-	Queues *socket.Queues
 
 	Identities func() (*fileid.Table, error) // as in pause.Config
 }
@@ -81,7 +73,6 @@ type Processes interface {
 type Engine struct {
 	cfg     Config
 	pod     *pause.Pod
-	streams *socket.Streams
 	images  *image.JobDir
 	memory  atomic.Pointer[memoryImages] // of a move from a node whose disk takes no image
 	checker checkpoint.Checker
@@ -112,7 +103,7 @@ func (c *Config) permit(path string) error {
 	return nil
 }
 
-// New returns the engine of the pod whose network namespace the caller is in.
+// New returns the engine of a pod.
 func New(cfg Config) (*Engine, error) {
 	p := &cfg.Pod
 	images, err := image.OpenJob(p.ImageDir, p.Job)
@@ -123,23 +114,16 @@ func New(cfg Config) (*Engine, error) {
 	if err != nil {
 		return nil, errors.Join(err, images.Close())
 	}
-	streams, err := cfg.streams()
-	if err != nil {
-		return nil, errors.Join(err, images.Close())
-	}
-	if cfg.Queues != nil {
-		streams = streams.WithQueues(cfg.Queues)
-	}
 	files := journal.Config{Dirs: p.Spec.FilesDirs, Key: p.Spec.FilesKey}
 	var sharedDir func() string
 	if p.Standby || len(p.Layout) > 1 {
 		sharedDir = func() string { return journal.SharedDir(files) }
 	}
 	e := &Engine{
-		cfg: cfg, streams: streams, images: images, standby: newStandby(&cfg, images),
+		cfg: cfg, images: images, standby: newStandby(&cfg, images),
 		pod: checkpoint.NewPod(pause.Config{
 			Job: p.Job, Pod: p.Placement.Pod, Node: p.Node, Incarnation: p.Incarnation,
-			Streams: streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Polled: p.Polled, Log: cfg.Log,
+			Streams: cfg.Streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Polled: p.Polled, Log: cfg.Log,
 			Temporary: []string{private}, Own: []string{private}, Scratch: cfg.Scratch, Lingered: cfg.Lingered, SharedDir: sharedDir, Alone: sharedDir == nil,
 			Undone: cfg.Undone, Guard: cfg.Guard, Permit: cfg.permit, ImagesInMemory: images.InMemory(), Started: time.Now(),
 			Identities: cfg.Identities, PIDs: func(ctx context.Context) (procfs.PIDs, error) { return restart.ReadPIDs(ctx, cfg.Processes) },
@@ -155,22 +139,6 @@ func New(cfg Config) (*Engine, error) {
 func (e *Engine) Run(ctx context.Context, _ func(context.Context, func(context.Context) error) error) error {
 	e.relief.Run(ctx)
 	return ctx.Err()
-}
-
-func (c *Config) streams() (*socket.Streams, error) {
-	streams := socket.New(kernel.New(nil), -1, c.Log)
-	if c.Hosted != nil {
-		return c.Hosted(streams)
-	}
-	for _, a := range c.Pod.Book {
-		if a.Pod == c.Pod.Placement.Pod {
-			streams = streams.Within(netip.PrefixFrom(a.IP, nodelink.PrefixBits).Masked())
-		}
-	}
-	if c.Pod.Spec.Promote {
-		return streams.Over(c.Hosts, c.Promotes)
-	}
-	return streams, nil
 }
 
 // setRanks passes the list of ranks to pause. Ranks that have ended are not part of a checkpoint;
@@ -199,7 +167,7 @@ func (e *Engine) setRanks(ranks []Rank) error {
 func outcome(r *pause.Report, err error) (podapi.PhaseReply, error) {
 	var out podapi.PhaseReply
 	if r != nil {
-		out = podapi.PhaseReply{TimesMS: r.TimesMS, Bytes: r.Bytes, Backing: r.Backing, LostRanks: r.LostRanks, Notes: r.Notes, Promoted: r.Promoted, Held: r.Held}
+		out = podapi.PhaseReply{TimesMS: r.TimesMS, Bytes: r.Bytes, Backing: r.Backing, LostRanks: r.LostRanks, Notes: r.Notes, Held: r.Held}
 	}
 	return out, markRetry(err)
 }
@@ -291,15 +259,11 @@ func (e *Engine) CaptureRecv(ctx context.Context) (podapi.PhaseReply, *socket.Pa
 }
 
 // Resume lets the ranks go on; what was captured stays for Write. peers are the
-// marks of the other ends, from socket.Pairing.Peers. With promote connections move to the
-// hosts' own network first; reply: Promoted.
+// marks of the other ends, from socket.Pairing.Peers.
 //
 // Expected errors: socket.ErrTorn; the ranks stay frozen until a recovery.
-func (e *Engine) Resume(ctx context.Context, peers []socket.Mark, promote bool) (podapi.PhaseReply, error) {
+func (e *Engine) Resume(ctx context.Context, peers []socket.Mark) (podapi.PhaseReply, error) {
 	defer e.relief.LookNow()
-	if promote {
-		return outcome(e.pod.ResumePromoting(ctx, e.epoch, peers))
-	}
 	return outcome(e.pod.Resume(ctx, e.epoch, peers))
 }
 
@@ -331,12 +295,6 @@ func (e *Engine) Write(ctx context.Context, epoch job.Epoch, extra []byte, count
 	}
 	return *w, nil
 }
-
-// Leaving reports whether ranks that have ended still have bytes in flight to the outside.
-func (e *Engine) Leaving() (bool, error) { return e.streams.Leaving() }
-
-// Streams returns the connections of the pod, for use while the ranks run.
-func (e *Engine) Streams() *socket.Streams { return e.streams }
 
 // Copies returns the size of the copies of the ranks' memory, in bytes.
 func (e *Engine) Copies() int64 { return e.pod.Copies() }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/process/socket"
 	"github.com/lampause/lampause/test/progtest"
 )
 
@@ -59,7 +60,7 @@ func TestRollback(t *testing.T) {
 			Ranks: func() []Rank {
 				return []Rank{{PID: rank.Process.Pid, Inner: rank.Process.Pid, Given: map[string]*os.File{"stdin": in, "stdout": out}}}
 			},
-			Processes: alone{}, Log: zerolog.New(zerolog.NewTestWriter(t)),
+			Streams: socket.NewTree(nil, zerolog.Nop()), Processes: alone{}, Log: zerolog.New(zerolog.NewTestWriter(t)),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -95,7 +96,7 @@ func TestRollback(t *testing.T) {
 				reply, _, err := e.CaptureRecv(ctx)
 				return reply, err
 			})
-			do(func(ctx context.Context) (podapi.PhaseReply, error) { return e.Resume(ctx, nil, false) })
+			do(func(ctx context.Context) (podapi.PhaseReply, error) { return e.Resume(ctx, nil) })
 		}
 		add(1, "1")
 		capture(1)

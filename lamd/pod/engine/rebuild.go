@@ -29,8 +29,8 @@ type rebuilding struct {
 	pod    restart.Pod
 }
 
-// connect waits for the order, and creates the resources that the processes get from outside the image.
-func (b *rebuilding) connect(ctx context.Context) error {
+// awaitOrder waits for the order, and creates the resources that the processes get from outside the image.
+func (b *rebuilding) awaitOrder(ctx context.Context) error {
 	if b.order == nil {
 		select {
 		case o := <-b.orders:
@@ -48,7 +48,12 @@ func (b *rebuilding) connect(ctx context.Context) error {
 	}
 	b.from = sources{ranks: e.cfg.Ranks(), manifest: m}
 	b.from.move(e.cfg.Processes.Moved)
-	return b.pod.Connect(ctx, e.streams, m, b.order.Incarnation)
+	return nil
+}
+
+// connect makes the connections, together with the other pods.
+func (b *rebuilding) connect(ctx context.Context) error {
+	return b.pod.Connect(ctx, b.engine.cfg.Streams, b.image.Manifest(), b.order.Incarnation)
 }
 
 // build makes sockets and processes. Nothing runs and nothing is sent when it returns.
@@ -61,7 +66,9 @@ func (b *rebuilding) build(ctx context.Context, epoch job.Epoch) error {
 	b.image = r
 	anyRank := len(r.Manifest().Ranks) > 0 // else all had ended
 	if b.order != nil || !anyRank {
-		err = b.connect(ctx)
+		if err = b.awaitOrder(ctx); err == nil {
+			err = b.connect(ctx)
+		}
 	}
 	if err == nil && anyRank {
 		err = b.buildProcesses(ctx, r)
@@ -88,7 +95,7 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error 
 	e, m := b.engine, r.Manifest()
 	cfg := migrate.Config{
 		Log: e.cfg.Log, Sources: &b.from, Scratch: e.cfg.Scratch, OldPrograms: e.cfg.Pod.Spec.OldPrograms,
-		Abstract: e.streams.AbstractNames(),
+		Abstract: e.cfg.Streams.AbstractNames(),
 		Verified: true, // by the daemon, before the order
 		Fatal:    true, // as in New
 
@@ -97,7 +104,7 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error 
 		Files: job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Guard: e.cfg.Guard, Permit: e.cfg.permit, AwaitLocks: job.LocksOutlive,
 	}
 	if b.order == nil {
-		cfg.Ahead = &migrate.Ahead{Await: b.connect, Private: private, Covered: e.cfg.Pod.Spec.Covers}
+		cfg.Ahead = &migrate.Ahead{Await: b.awaitOrder, Connect: b.connect, Private: private, Covered: e.cfg.Pod.Spec.Covers}
 	} else {
 		cfg.OnConflict, cfg.Exempt = b.order.OnConflict, e.cfg.Pod.Spec.FilesExempt
 		cfg.Hollow, cfg.LocksFreed = b.order.Live, b.order.LocksFreed

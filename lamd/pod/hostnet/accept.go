@@ -1,9 +1,15 @@
 package hostnet
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"net/netip"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/intercept/netcall"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process/socket"
 )
@@ -32,4 +38,25 @@ func (n *Network) findCaller(from, to netip.AddrPort, found func(*socket.Caller)
 		})
 	}
 	askNext(book)
+}
+
+// accept ends a call with the listener's next connection. A stranger's is reset, and gives ECONNABORTED.
+func (n *Network) accept(c *netcall.Call) {
+	next, err := n.queues.Peek(c.Socket)
+	if next == nil {
+		c.Fail(cmp.Or[error](err, unix.EAGAIN))
+		return
+	}
+	cancel := func() { c.Fail(errors.Join(context.Canceled, n.queues.Leave(c.Socket, next))) }
+	resume := c.Suspend(cancel)
+	next.AfterCheck(func() {
+		resume(func() {
+			if !next.IsStranger() && c.Commit() != nil {
+				cancel()
+				return
+			}
+			got, err := n.queues.Take(c.Socket, next, c.MPI)
+			c.Finish(netcall.Reply{Addr: got.Peer, Plain: got.Plain}, got.FD, err)
+		})
+	})
 }

@@ -21,8 +21,12 @@ type call struct {
 	*netcall.Call
 }
 
-// serveCall begins any call but accept(2).
+// serveCall begins a call.
 func (n *Network) serveCall(q *netcall.Call) {
+	if q.Op == netcall.Accept {
+		n.accept(q)
+		return
+	}
 	c := &call{n, q}
 	if kind, _ := c.sys.SockInt(c.Socket, unix.SOL_SOCKET, unix.SO_TYPE); c.Op == netcall.Connect && kind == unix.SOCK_STREAM { // else make fails
 		c.connect()
@@ -110,10 +114,16 @@ func (c *call) connect() {
 	}
 	resume := c.Suspend(func() { c.Fail(context.Canceled) })
 	c.findListener(to, func(found answer) {
-		resume(func() {
-			reply, err := c.dial(to, found)
+		unknown := found.Secret != "" && !c.firewall.isOpen(found.At)
+		dial := func() {
+			reply, err := c.dial(to, found, unknown)
 			c.Finish(reply, -1, err)
-		})
+		}
+		if unknown {
+			go resume(dial) // ends with the call
+		} else {
+			resume(dial)
+		}
 	})
 }
 
@@ -127,13 +137,16 @@ func (c *call) findListener(to netip.AddrPort, answered func(answer)) {
 		return
 	}
 	c.post(pod, question{To: to, Route: c.sources.findRoute(self.Host, pod.Host)}, func(found answer) {
+		if pod.Host == self.Host {
+			found.Secret = "" // no firewall is between the two
+		}
 		c.listeners.add(key, found, time.Now())
 		answered(found)
 	})
 }
 
-// dial connects to what a pod has found at its virtual address to.
-func (c *call) dial(to netip.AddrPort, found answer) (reply netcall.Reply, err error) {
+// dial connects to what a pod has found at its virtual address to. With unknown, a firewall may be in the way.
+func (c *call) dial(to netip.AddrPort, found answer, unknown bool) (reply netcall.Reply, err error) {
 	if !found.At.IsValid() {
 		return reply, unix.ECONNREFUSED
 	}
@@ -142,7 +155,9 @@ func (c *call) dial(to netip.AddrPort, found answer) (reply netcall.Reply, err e
 	}
 	if found.Outside {
 		err = socket.BeginConnect(c.sys, c.Socket, found.At)
-	} else if err = c.checkDevice(); err == nil {
+	} else if err = c.checkDevice(); err == nil && unknown {
+		err = c.dialUnknown(to, found)
+	} else if err == nil {
 		err = c.sockets.Dial(c.Socket, to, found.At, c.MPI)
 	}
 	reply.Plain = c.sockets.IsPlain(c.Socket)

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	groupWarning     = "a program sends UDP broadcasts or multicasts, which reach only the job's sockets on its own node; send to each node's address instead"
+	groupWarning     = "a program sends IPv6 multicasts, which reach only the job's sockets on its own node; use an IPv4 group instead"
 	unwatchedWarning = "a UDP socket has a descriptor number that is not watched, after dup2 or among very many descriptors: " +
 		"recvmsg on it names senders by loopback addresses, and sendmsg with MSG_NOSIGNAL reaches only those; use recvfrom and sendto"
 )
@@ -27,7 +27,7 @@ func (c *call) makeUDP() (reply netcall.Reply, err error) {
 	case netcall.Connect:
 		reply.GoOn, err = relay.Connect(c.Socket, c.Addr)
 	case netcall.Datagram:
-		if reply.Addr, reply.Group, err = relay.Route(c.Socket, c.Addr); reply.Group {
+		if reply.Addr, reply.Group, err = relay.Route(c.Socket, c.Addr); reply.Group && c.Addr.Addr().Is6() {
 			c.warnOnce(groupWarning)
 		}
 	case netcall.Sent:

@@ -10,18 +10,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/intercept/netcall"
-	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/netnames"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/peer/frames"
-	"github.com/lampause/lampause/process/socket"
+	"github.com/lampause/lampause/lamd/peer/podconn"
 	"github.com/lampause/lampause/test/formattest"
 )
 
-// testPod plays pod-init for a pod on the loopback, whose only peer never answers.
+// testPod plays pod-init for a pod on this host, whose only peer never answers.
 type testPod struct {
 	*Network
 	t           *testing.T
@@ -35,23 +33,27 @@ func newTestPod(t *testing.T, private uint16) *testPod {
 	formattest.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	p := &testPod{t: t, self: netip.MustParseAddr("192.0.2.1"), other: netip.MustParseAddr("192.0.2.2")}
-	book := []job.PodAddress{
-		{IP: p.self, MAC: "a", Host: netip.MustParseAddr("127.0.0.1")}, {Pod: 1, IP: p.other, MAC: "b", Host: netip.MustParseAddr("127.0.0.2")},
+	links := netnames.Interfaces()
+	if len(links) == 0 {
+		t.Skip("this host has no address outside the loopback")
 	}
-	p.Network, err = New(Config{Self: book[0], Book: book, Carry: frames.Config{Pod: dir, Lamd: dir}, Private: private, First: true, Warn: func(string) {}})
+	book := []job.PodAddress{
+		{IP: p.self, MAC: "a", Host: links[0].Prefix.Addr()}, {Pod: 1, IP: p.other, MAC: "b", Host: netip.MustParseAddr("127.0.0.2")},
+	}
+	p.Network, err = New(Config{
+		Self: book[0], Book: book, Peers: podconn.Config{Pod: dir, Lamd: dir}, Private: private, First: true,
+		Processes: func() []int { return nil }, Warn: func(string) {},
+	})
 	formattest.Must(t, err)
-	p.client, err = netcall.Dial(netcall.Line(p.server.File.Fd()), time.Millisecond)
-	formattest.Must(t, err)
-	_, table, err := socket.New(kernel.New(nil), -1, zerolog.Nop()).OnHost(p.self, p, func() []int { return nil }, func(int) bool { return false })
-	p.Keep(table)
-	formattest.Must(t, err, p.Connect("link"))
+	p.client, err = netcall.Dial(netcall.Line(p.calls.File.Fd()), time.Millisecond)
+	formattest.Must(t, err, p.Connect())
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { _ = p.Run(ctx) })
 	t.Cleanup(func() {
 		cancel()
 		running.Wait()
-		_ = p.Move(book[:1])
+		p.Move(book[:1])
 	})
 	return p
 }
@@ -143,7 +145,7 @@ func TestServicesStayOnTheFirstHost(t *testing.T) {
 	free, err := new(net.ListenConfig).Listen(t.Context(), "tcp4", "127.0.0.1:0")
 	formattest.Must(t, err, free.Close())
 	at := netip.AddrPortFrom(p.self, netip.MustParseAddrPort(free.Addr().String()).Port())
-	p.AddServices([]uint16{at.Port(), 7001})
+	p.addServices([]uint16{at.Port(), 7001})
 	if got := p.Services(); len(got) != 1 || p.reply(question{To: at}) != (answer{At: at, Outside: true}) {
 		t.Errorf("services %v, answer %+v", got, p.reply(question{To: at}))
 	}

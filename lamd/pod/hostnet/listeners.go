@@ -14,7 +14,7 @@ const listenerTTL = 20 * time.Millisecond
 type listenerCache struct {
 	mu    sync.Mutex // guards below
 	since time.Time  // all entries expire together
-	at    map[listenerKey]netip.AddrPort
+	at    map[listenerKey]answer
 }
 
 // listenerKey is a virtual address in one build of a pod.
@@ -26,8 +26,8 @@ type listenerKey struct {
 func (c *listenerCache) find(key listenerKey, now time.Time) (answer, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	at, ok := c.at[key]
-	return answer{At: at}, ok && now.Sub(c.since) < listenerTTL
+	found, ok := c.at[key]
+	return found, ok && now.Sub(c.since) < listenerTTL
 }
 
 // add leaves out a listener with a substitute port, as its successor at the same virtual address would get another.
@@ -38,7 +38,7 @@ func (c *listenerCache) add(key listenerKey, found answer, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if now.Sub(c.since) >= listenerTTL {
-		c.since, c.at = now, map[listenerKey]netip.AddrPort{}
+		c.since, c.at = now, map[listenerKey]answer{}
 	}
-	c.at[key] = found.At
+	c.at[key] = found
 }

@@ -26,6 +26,7 @@ type question struct {
 type answer struct {
 	At      netip.AddrPort // the real address
 	Outside bool           // of a server that is no part of the job
+	Secret  string         // with a listener of the job: for a connection by way of the daemon
 	Caller  *socket.Caller
 }
 
@@ -46,9 +47,11 @@ func (n *Network) reply(q question) answer {
 	n.sources.noteRoute(q.Route)
 	at, foreign := n.sockets.Resolve(q.To)
 	server := slices.IndexFunc(n.cfg.Servers, func(s netip.AddrPort) bool { return s.Port() == q.To.Port() })
+	// The keeper of a job that began in network namespaces listens at a server's port, and forwards to the server.
+	forwarded := server >= 0 && q.To == n.cfg.Servers[server] && q.To.Addr() != n.pod.Self
 	switch {
-	case at.IsValid():
-		return answer{At: at}
+	case at.IsValid() && !forwarded:
+		return answer{At: at, Secret: n.secret}
 	case server >= 0:
 		return answer{At: n.cfg.Servers[server], Outside: true}
 	case n.reaches(q.To, foreign), q.To.Port() < firstUnprivileged:

@@ -75,25 +75,11 @@ func (p *Processes) Checkpointed() {
 	if p.calm.found {
 		p.calm.since = time.Time{}
 	}
-	p.Mourns()
 }
 
 // Recovered records that the processes of an epoch start to run; they are the current ones.
 func (p *Processes) Recovered() {
 	p.calm = calm{seen: p.pids()}
-	p.Mourns()
-}
-
-// Mourns reports whether a launcher or daemon of Open MPI may be about to report the exit of a
-// process: one has disappeared since the last call, commit or recovery, and the keeper is not the
-// only process left. Safe for concurrent use.
-func (p *Processes) Mourns() bool {
-	if p.cfg.Spec.Launcher != job.LauncherOpenMPI {
-		return false
-	}
-	now := p.pids()
-	before := p.known.Swap(&now)
-	return before != nil && len(now) > 1 && missing(*before, now)
 }
 
 // missing reports whether a process of before is not among those of now.

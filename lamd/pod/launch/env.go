@@ -1,7 +1,6 @@
 package launch
 
 import (
-	"maps"
 	"slices"
 	"strconv"
 
@@ -23,7 +22,7 @@ const podTmp = rankenv.PodTemp
 // OMPI_UNIVERSE_SIZE is not set, because Open MPI's mpirun would then refuse to run inside a rank.
 // local are the ranks of the pod.
 func rankEnv(spec *job.Spec, r job.Rank, local []job.Rank, tmp, link string) []string {
-	set := withNetwork(spec, map[string]string{"PMI_FD": strconv.Itoa(pmiFD)})
+	set := map[string]string{"PMI_FD": strconv.Itoa(pmiFD)}
 	for _, v := range []struct {
 		value int
 		names []string
@@ -42,18 +41,11 @@ func rankEnv(spec *job.Spec, r job.Rank, local []job.Rank, tmp, link string) []s
 	return rankenv.Make(prog.Env, target)
 }
 
-func withNetwork(spec *job.Spec, set map[string]string) map[string]string {
-	if spec.InHostNetwork() {
-		maps.Copy(set, rankenv.HostNetwork())
-	}
-	return set
-}
-
 // launcherEnv returns the environment of a keeper, which the job's own launcher and its children
 // inherit. It makes the launcher find the hosts of the job and reach them through package remote,
 // whatever else is installed on the machine.
 func launcherEnv(spec *job.Spec, host, tmp, link string, uncorrected bool) []string {
-	set := withNetwork(spec, map[string]string{"LAM_HOSTFILE": remote.Hostfile})
+	set := map[string]string{"LAM_HOSTFILE": remote.Hostfile}
 	if len(spec.Hostnames) > 0 {
 		set["SLURMD_NODENAME"], set["HOSTNAME"] = host, host
 	}

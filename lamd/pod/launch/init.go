@@ -17,7 +17,6 @@ import (
 
 	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/engine/sandbox"
-	"github.com/lampause/lampause/intercept/netcall"
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
@@ -51,25 +50,21 @@ func (p *Processes) startInit(ctx context.Context) (*sandbox.Sandbox, error) {
 		return nil, err
 	}
 	defer func() { _ = log.Close() }() // pod-init has its copy
-	host := &sandbox.Host{Name: p.cfg.Hostname, Hosts: p.cfg.Hosts, Redirects: p.cfg.Redirects}
+	host := &sandbox.Host{Name: p.cfg.Hostname, Hosts: p.cfg.Hosts}
 	if p.cfg.Spec.Launcher != "" {
 		if host.Program, err = os.Executable(); err != nil {
 			return nil, err
 		}
 	}
-	calls := p.cfg.Calls
-	if p.cfg.Shared != nil {
-		host.Network, calls = p.cfg.Shared.ForInit()
-	} else if p.cfg.Calls != nil {
-		host.Network = new(netcall.Pod)
-	}
+	var calls *os.File
+	host.Network, calls = p.cfg.Network.ForInit()
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", initArgs()...)
 	cmd.Env = kernel.PassWithout("GOMAXPROCS=4", "HOME=/", "PATH=/usr/local/bin:/usr/bin:/bin")
 	cmd.Dir = "/"
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL, Setsid: true}
 	var linger time.Duration
-	if len(p.cfg.Spec.HostAddresses) > 1 { // pod-init ends by itself, but may have been stopped
+	if len(p.cfg.Hosts) > 1 { // pod-init ends by itself, but may have been stopped
 		linger, cmd.SysProcAttr.Pdeathsig = podapi.Linger, unix.SIGCONT
 	}
 	binds, err := p.tempBinds()

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -19,7 +18,6 @@ import (
 	"github.com/lampause/lampause/intercept/netcall"
 	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel/limits"
-	"github.com/lampause/lampause/internal/kernel/netnames"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpi/rankenv"
@@ -27,7 +25,7 @@ import (
 	"github.com/lampause/lampause/process/wishes"
 )
 
-// Config is what the processes of a pod need. All fields but Alarm, Overdue, Files, Shared and Calls are required.
+// Config is what the processes of a pod need. All fields but Alarm, Overdue and Files are required.
 type Config struct {
 	Spec     *job.Spec
 	Local    []job.Rank // ranks of this pod
@@ -51,24 +49,13 @@ type Config struct {
 	Hears    string            // the name at which the pod listens for programs that take part in checkpoints
 	Warn     func(text string) // tells the user
 	Log      zerolog.Logger
-	Shared   SharedNetwork // nil if the pod has a network namespace
-	Calls    *os.File      // netcall.Server.File, without Shared
-
-	Redirects *netnames.Redirects // as in sandbox.Host
+	Network  Network
 }
 
-// SharedNetwork is that of a pod in the network of its host, as hostnet.Network.
-type SharedNetwork interface {
+// Network is that of the pod, as hostnet.Network.
+type Network interface {
 	ForInit() (*netcall.Pod, *os.File)
 	Interface() string
-}
-
-// link returns rankenv.Target.Link.
-func (c *Config) link() string {
-	if c.Shared == nil {
-		return ""
-	}
-	return c.Shared.Interface()
 }
 
 // Processes are pod-init and the ranks. Safe for concurrent use.
@@ -77,10 +64,9 @@ type Processes struct {
 
 	cfg      Config
 	calm     calm
-	known    atomic.Pointer[[]int] // the processes that Mourns saw last
-	launched chan struct{}         // closed when Launch has finished, successfully or not
-	exits    chan sandbox.Exit     // closed when pod-init is gone
-	starting sync.Mutex            // held by StartRanks, as a rank may end before it is known; taken before mu
+	launched chan struct{}     // closed when Launch has finished, successfully or not
+	exits    chan sandbox.Exit // closed when pod-init is gone
+	starting sync.Mutex        // held by StartRanks, as a rank may end before it is known; taken before mu
 
 	uncorrected bool // as in rankenv.Target; guarded by starting
 
@@ -254,14 +240,14 @@ func (p *Processes) startRank(ctx context.Context, id job.Rank, null *os.File) (
 	// The kernel shares the processors among sessions (sched(7), autogroup): in a single session, all
 	// ranks of a node together would get no more than any other process of the machine.
 	spec := pid1.Spec{
-		PID: wanted, Path: prog.Argv[0], Argv: prog.Words(), Env: rankEnv(p.cfg.Spec, id, p.cfg.Local, tmp, p.cfg.link()), Dir: prog.Dir, CPUs: home,
+		PID: wanted, Path: prog.Argv[0], Argv: prog.Words(), Env: rankEnv(p.cfg.Spec, id, p.cfg.Local, tmp, p.cfg.Network.Interface()), Dir: prog.Dir, CPUs: home,
 		Session: true, Umask: defaultUmask, Stopped: true,
 	}
 	if has := p.cfg.Spec.Inherited; has != nil {
 		spec.Umask, spec.Limits = int(has.Umask), limits.Numbered(has.Limits)
 	}
 	if p.cfg.Spec.Launcher != "" {
-		spec.Argv, spec.Env = prog.Argv, launcherEnv(p.cfg.Spec, p.cfg.Hostname, tmp, p.cfg.link(), p.uncorrected) // a keeper wants the path of its program
+		spec.Argv, spec.Env = prog.Argv, launcherEnv(p.cfg.Spec, p.cfg.Hostname, tmp, p.cfg.Network.Interface(), p.uncorrected) // a keeper wants the path of its program
 		if err := p.keeper(&spec, id); err != nil {
 			return pid1.Process{}, err
 		}
@@ -284,13 +270,10 @@ func (p *Processes) keeper(spec *pid1.Spec, id job.Rank) error {
 		o.Launcher = spec.Argv
 	}
 	if s := p.cfg.Spec.Script; s != nil {
-		o.Input, o.JoinOutput, o.Forward = s.Input, s.JoinOutput, s.Servers[p.cfg.Hostname]
+		o.Input, o.JoinOutput = s.Input, s.JoinOutput
 	}
-	if p.cfg.Shared != nil { // connections to servers are not for this pod; mpirun has named another interface
-		o.Forward = nil
-		if renamed := rankenv.OverruleOptions(spec.Env, spec.Path, o.Launcher); renamed != nil {
-			o.Launcher = renamed
-		}
+	if renamed := rankenv.OverruleOptions(spec.Env, spec.Path, o.Launcher); renamed != nil { // mpirun has named another interface
+		o.Launcher = renamed
 	}
 	spec.Path, spec.Argv = program, append([]string{program}, o.Args()...)
 	return nil

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/intercept/netcall"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/test/progtest"
@@ -38,8 +39,8 @@ func twoRanks(t *testing.T, argv ...string) (*Processes, *os.File) {
 		t.Fatal(err)
 	}
 	p := New(Config{
-		IsServer: func(int) bool { return false },
-		Spec:     &job.Spec{Ranks: 2, Argv: argv, Env: []string{"PATH=/bin:/usr/bin"}, Dir: "/"}, Local: []job.Rank{0, 1},
+		IsServer: func(int) bool { return false }, Network: noNetwork{},
+		Spec: &job.Spec{Ranks: 2, Argv: argv, Env: []string{"PATH=/bin:/usr/bin"}, Dir: "/"}, Local: []job.Rank{0, 1},
 		Owner: Owner{UID: 1234, GID: 1234}, Hostname: "pod", LogPath: filepath.Join(t.TempDir(), "log"),
 		Given: func(job.Rank) map[string]*os.File { return map[string]*os.File{"stdout": w, "stderr": w, "pmi": w} },
 		Log:   zerolog.New(zerolog.NewTestWriter(t)),
@@ -199,3 +200,9 @@ func TestProgramThatCannotStart(t *testing.T) {
 		}
 	})
 }
+
+// noNetwork leaves the ranks' socket calls to the kernel.
+type noNetwork struct{}
+
+func (noNetwork) ForInit() (*netcall.Pod, *os.File) { return nil, nil }
+func (noNetwork) Interface() string                 { return "lo" }

@@ -50,7 +50,7 @@ func TestOpenBarrierStaysInItsIncarnation(t *testing.T) {
 	l, err := New(Config{
 		Pod:  podapi.PodSpec{Header: *header.Load(), Spec: job.Spec{Ranks: 2, Argv: []string{"program"}}, Placement: job.PodPlacement{Pod: 1, Ranks: []job.Rank{1}}},
 		Lamd: socket, Header: func() podapi.Header { return *header.Load() }, Events: make(heard, 9), Log: zerolog.Nop(),
-		Running: func() map[job.Rank]int { return nil }, Unread: func() []string { return nil },
+		Running: func() map[job.Rank]int { return nil },
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -5,7 +5,6 @@
 //	barrier.go    the ranks meet those of other pods, through lamd
 //	mesh.go       whether MPI_Init is over, so that a checkpoint can be taken
 //	foreign.go    whether a rank uses a library that is not served here
-//	connected.go  which processes use any MPI, and when they have connections to promote
 //	finalize.go   the hang in MPI_Finalize under MPICH's own launcher
 //
 // The first three are about MPICH, whose ranks the pods start. Another MPI starts its ranks by

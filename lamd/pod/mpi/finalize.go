@@ -41,7 +41,7 @@ func (l *Library) WatchFinalize(ctx context.Context, processes func() map[int]jo
 			continue
 		}
 		now := map[int]bool{}
-		unread := sync.OnceValue(l.listUnread)
+		unread := sync.OnceValue(listUnread)
 		for pid := range processes() {
 			if name, _ := procfs.Read(pid, "comm"); strings.TrimSpace(string(name)) != hydraProxy { // or it has ended
 				continue
@@ -71,13 +71,9 @@ func awaitsLauncher(pid int) bool {
 }
 
 // listUnread returns the connections with unread bytes, as /proc/PID/fd calls them.
-func (l *Library) listUnread() map[string]bool {
+func listUnread() map[string]bool {
 	sockets, _ := procfs.TCPSockets() // the next look tries again
-	links := procfs.UnreadSockets(sockets)
-	for _, link := range l.cfg.Unread() {
-		links[link] = true
-	}
-	return links
+	return procfs.UnreadSockets(sockets)
 }
 
 // refuseFlushes shuts down the connections of a process that hold nothing but a flushRequest. Without kernel.Pidfd,

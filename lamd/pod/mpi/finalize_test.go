@@ -54,7 +54,7 @@ func checkHangEnds(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() {
-		l := &Library{cfg: Config{Unread: func() []string { return nil }}}
+		l := &Library{}
 		idle := func(ctx context.Context, f func(context.Context) error) error { return f(ctx) }
 		done <- l.WatchFinalize(ctx, func() map[int]job.Rank { return map[int]job.Rank{cmd.Process.Pid: 0} }, idle)
 	}()

@@ -22,7 +22,6 @@ type Config struct {
 	Lamd    string                  // socket of the node's lamd
 	Header  func() podapi.Header    // of the newest incarnation
 	Running func() map[job.Rank]int // process numbers of the ranks that run
-	Unread  func() []string         // promoted connections with unread bytes, as /proc/PID/fd calls them
 	Events  Events
 	Log     zerolog.Logger
 }
@@ -64,7 +63,7 @@ func New(cfg Config) (*Library, error) {
 	l.Server, err = pmi.New(pmi.Config{
 		KVSName: "lam_" + p.Job.String(), Mapping: pmi.Mapping(p.Layout), Size: p.Spec.Ranks, Local: p.Placement.Ranks, AppNum: apps,
 		Others: l.others, Recall: true, BeforeResume: l.others.adoptIncarnation,
-		Prober: prober{cfg.Running, cfg.Unread}, Events: listener{l}, Log: cfg.Log.With().Str("component", "pmi").Logger(),
+		Prober: prober{cfg.Running}, Events: listener{l}, Log: cfg.Log.With().Str("component", "pmi").Logger(),
 	})
 	return l, err
 }

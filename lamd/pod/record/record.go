@@ -31,8 +31,7 @@ const (
 	Blocked     = "blocked"      // ranks wait for a reader of their output
 	Unblocked   = "unblocked"    // it is read again
 	NoInput     = "no-input"     // the job has started again, and nobody sends its standard input again
-	Torn        = "torn"         // promoted connections were left half-way; the ranks stay frozen until a recovery
-	Connected   = "connected"    // MPI processes have new connections, which a checkpoint could promote
+	Torn        = "torn"         // connections were left half-way; the ranks stay frozen until a recovery
 	Overrun     = "overrun"      // ranks that were replaced have run on, and may have changed files
 	JournalLoss = "journal-loss" // the journal of the job's files has lost something
 	TakesPart   = "takes-part"   // programs want to be asked before a checkpoint

@@ -11,7 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/api/control"
 )
 
-// FlushSocket is where ServeFlushes listens, in the pod's network namespace.
+// FlushSocket is where ServeFlushes listens.
 const FlushSocket = "@lampause-flush"
 
 // flushWait bounds a flush. The reader acknowledges nothing while a batch job stores a checkpoint.

@@ -10,7 +10,7 @@ import (
 )
 
 // WithoutSIGIO calls fn while the TCP sockets with O_ASYNC have no owner: the kernel signals every disconnect and
-// connect, also in repair mode. Clearing the flag instead would change the descriptor number in later signals.
+// connect. Clearing the flag instead would change the descriptor number in later signals.
 func (t *Table) WithoutSIGIO(fn func() error) (err error) {
 	for _, d := range t.Descs {
 		if d.Kind != image.FDTCP || d.Flags&unix.O_ASYNC == 0 {

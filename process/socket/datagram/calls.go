@@ -16,7 +16,7 @@ import (
 const firstUnprivileged = 1024
 
 // ErrDevice refuses a socket that the Relay could not reach. It wraps EOPNOTSUPP.
-var ErrDevice = fmt.Errorf("a UDP socket with SO_BINDTODEVICE cannot be used in the hosts' network; bind it to the node's address instead: %w", unix.EOPNOTSUPP)
+var ErrDevice = fmt.Errorf("a UDP socket with SO_BINDTODEVICE cannot be used in a cluster; bind it to the node's address instead: %w", unix.EOPNOTSUPP)
 
 // Bind is bind(2).
 func (r *Relay) Bind(fd int, at netip.AddrPort) error {
@@ -26,7 +26,7 @@ func (r *Relay) Bind(fd int, at netip.AddrPort) error {
 		return cmp.Or[error](err, unix.EINVAL)
 	}
 	probe := at
-	if r.isOwn(at.Addr()) {
+	if r.isOwn(at.Addr()) || r.names.IsBroadcast(at.Addr()) {
 		probe = kernel.AnyAddress(unix.AF_INET, at.Port())
 	} else if r.names.Has(at.Addr()) {
 		return unix.EADDRNOTAVAIL
@@ -69,9 +69,9 @@ func (r *Relay) isSet(fd, level, option int) bool {
 
 // newSocket describes a socket that is to have an address. The pod's own stands for those of its present host.
 func (r *Relay) newSocket(fd int, at netip.AddrPort) *socket {
-	if a := at.Addr(); a.IsGlobalUnicast() && !r.isOwn(a) && a.Is4() {
+	if a := at.Addr(); a.IsGlobalUnicast() && !r.isOwn(a) && a.Is4() && !r.names.IsBroadcast(a) {
 		at = netip.AddrPortFrom(r.names.Self, at.Port())
-	} else if a.IsGlobalUnicast() && !r.isOwn(a) {
+	} else if a.IsGlobalUnicast() && !r.isOwn(a) && a.Is6() {
 		at = kernel.AnyAddress(unix.AF_INET6, at.Port())
 	}
 	return &socket{
@@ -192,10 +192,11 @@ func (r *Relay) sourceFor(s *socket, to netip.Addr) netip.AddrPort {
 // checkRoute notes whether an address is that of a group, and returns the host's error for one that it cannot reach.
 func (r *Relay) checkRoute(to netip.AddrPort) (err error) {
 	a := to.Addr()
-	if !a.IsMulticast() && !r.isInside(a) {
+	group := a.IsMulticast() || r.names.IsBroadcast(a)
+	if !group && !r.isInside(a) {
 		_, err = r.try(r.sys.Connect, to)
 	}
-	if a.IsMulticast() || a == netip.AddrFrom4([4]byte{255, 255, 255, 255}) || errors.Is(err, unix.EACCES) {
+	if group || errors.Is(err, unix.EACCES) {
 		r.groups[a], err = true, nil
 	}
 	return err
@@ -222,6 +223,8 @@ func (r *Relay) prepare(fd int, to netip.AddrPort) (*socket, netip.AddrPort, err
 		err = unix.EACCES
 	case s.local.Addr().IsLoopback() && r.isOtherPod(a):
 		err = unix.EINVAL
+	case r.groups[a]:
+		s.reach = r.readScope(fd, s, a)
 	}
 	return s, to, err
 }
@@ -242,7 +245,7 @@ func (r *Relay) Connect(fd int, to netip.AddrPort) (direct bool, err error) {
 	return false, r.connect(fd, s, to)
 }
 
-// Route returns where a socket has to send a datagram for an address. That of a group reaches only this pod.
+// Route returns where a socket has to send a datagram for an address.
 //
 // Expected errors: those of sendto(2); ErrDevice.
 func (r *Relay) Route(fd int, to netip.AddrPort) (alias netip.AddrPort, group bool, err error) {
@@ -253,13 +256,6 @@ func (r *Relay) Route(fd int, to netip.AddrPort) (alias netip.AddrPort, group bo
 	}
 	if _, to, err = r.prepare(fd, to); err != nil {
 		return alias, false, err
-	}
-	level, loop := unix.IPPROTO_IP, unix.IP_MULTICAST_LOOP
-	if to.Addr().Is6() {
-		level, loop = unix.IPPROTO_IPV6, unix.IPV6_MULTICAST_LOOP
-	}
-	if to.Addr().IsMulticast() && !r.isSet(fd, level, loop) {
-		to = netip.AddrPortFrom(to.Addr(), 0) // no socket has that port
 	}
 	return r.aliasOf(to), r.groups[to.Addr()], nil
 }

@@ -17,6 +17,7 @@ func (r *Relay) Describe(fd int, u *image.UDPEnd) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	nameInterface(u.Options, r.names.Self)
 	s := r.find(fd)
 	if s == nil {
 		return
@@ -63,7 +64,8 @@ func (r *Relay) Restore(fd int, want *image.UDPEnd, local, remote netip.AddrPort
 	maps.Copy(o.Settings, want.Settings)
 	delete(o.Options, sockopt.V6Only)
 	if remote.IsValid() {
-		_ = r.checkRoute(remote) // without a route its datagrams are lost
+		_ = r.checkRoute(remote)    // without a route its datagrams are lost
+		s.reach = scope{true, true} // until it names an address again
 		err = r.connect(fd, s, remote)
 	}
 	return o, err

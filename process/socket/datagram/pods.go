@@ -47,12 +47,11 @@ func (r *Relay) SetPods(names netnames.Table, send Sender) {
 	r.names, r.pods.send = names, send
 }
 
-func (r *Relay) enqueue(d Datagram) {
+func (r *Relay) enqueue(pod netip.Addr, d Datagram) {
 	const overhead = 128 // bytes
 	if !r.isOwn(d.From.Addr()) {
 		return
 	}
-	pod := r.names.PodOf(d.To.Addr())
 	q := r.pods.queues[pod]
 	if q == nil {
 		ctx, end := context.WithCancel(context.Background())
@@ -86,7 +85,11 @@ func (r *Relay) Receive(b *Batch) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, d := range b.Datagrams {
-		if b.Generation >= r.pods.generation && r.isOwn(d.To.Addr()) {
+		switch {
+		case b.Generation < r.pods.generation:
+		case d.Group:
+			r.deliverToGroup(d)
+		case r.isOwn(d.To.Addr()):
 			r.route(d)
 		}
 	}

@@ -1,4 +1,4 @@
-// Package datagram gives a pod without a network namespace UDP addresses of its own. The supervisor relays the datagrams:
+// Package datagram gives a pod UDP addresses of its own. The supervisor relays the datagrams:
 //
 //	socket -> Relay == line between supervisors ==> Relay -> socket
 //	            `-> a connected socket of the host -> outside server
@@ -40,9 +40,10 @@ const Longest = 1 << 16
 
 // Datagram has virtual addresses.
 type Datagram struct {
-	From netip.AddrPort
-	To   netip.AddrPort
-	Data []byte
+	From  netip.AddrPort
+	To    netip.AddrPort
+	Data  []byte
+	Group bool // To is a broadcast or multicast address
 }
 
 // Relay carries the datagrams of one pod. Its socket and goroutine exist from the first relayed socket until the process ends.
@@ -52,6 +53,7 @@ type Relay struct {
 
 	mu      sync.Mutex // guards below
 	names   netnames.Table
+	host    netip.Addr // see At
 	fd      int
 	port    uint16 // of fd; 0 before open
 	buffer  []byte
@@ -70,6 +72,13 @@ func New(sys *kernel.Sys, self netip.Addr) *Relay {
 		groups: map[netip.Addr]bool{}, servers: map[flow]*server{}, pods: outbox{queues: map[netip.Addr]*queue{}},
 		sockets: table{byReal: map[uint16]*socket{}, byVirtual: map[uint16][]*socket{}},
 	}
+}
+
+// At sets the address of the host.
+func (r *Relay) At(host netip.Addr) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.host = host
 }
 
 // admitOnly returns a socket filter for the packets that have a value at an offset from their UDP header.
@@ -149,8 +158,14 @@ func (r *Relay) forward() {
 			return
 		}
 		to, known := r.peers[netip.AddrPortFrom(netip.AddrFrom4([4]byte(control[destination:])), r.port)]
-		if s := r.sockets.byReal[from.Port()]; s != nil && known {
-			r.route(Datagram{From: r.sourceFor(s, to.Addr()), To: to, Data: r.buffer[:n]})
+		s := r.sockets.byReal[from.Port()]
+		if s == nil || !known {
+			continue
+		}
+		if d := (Datagram{From: r.sourceFor(s, to.Addr()), To: to, Data: r.buffer[:n]}); r.groups[to.Addr()] {
+			r.sendToGroup(d, s.reach)
+		} else {
+			r.route(d)
 		}
 	}
 }
@@ -158,14 +173,8 @@ func (r *Relay) forward() {
 // route sends a datagram on its way, or drops it.
 func (r *Relay) route(d Datagram) {
 	switch to := d.To.Addr(); {
-	case r.groups[to]:
-		for _, s := range r.sockets.byVirtual[d.To.Port()] {
-			if s.accepts(to) && s.isOpen() {
-				_ = r.deliver(s.real, d) // as any network may
-			}
-		}
 	case r.isOtherPod(to):
-		r.enqueue(d)
+		r.enqueue(r.names.PodOf(to), d)
 	case r.isServed(d.To):
 		if s := r.sockets.findReceiver(d); s != nil {
 			_ = r.deliver(s.real, d) // likewise

@@ -13,7 +13,8 @@ import (
 type socket struct {
 	local, remote netip.AddrPort // virtual; remote is that of the last connect(2)
 	real          uint16
-	watch         int // an epoll instance with the socket, which unlike a duplicate does not keep it open
+	reach         scope // of its last datagram for a group
+	watch         int   // an epoll instance with the socket, which unlike a duplicate does not keep it open
 
 	v6only, reuseAddr, reusePort bool // when it was bound
 }

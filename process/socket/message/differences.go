@@ -41,8 +41,8 @@ func Differences(sys *kernel.Sys, fd int, want *image.Description) (list []strin
 		number("listening", unix.SO_ACCEPTCONN, listens)
 	case want.UDP != nil:
 		s, set = options(sys, fd, want.UDP.Family), want.UDP.SocketOptions
+		set.Options = datagram.OmitHost(set.Options)
 		if datagram.IsRelayed(sys, fd) { // the relay has its address
-			set.Options = maps.Clone(set.Options)
 			delete(set.Options, sockopt.V6Only)
 			break
 		}

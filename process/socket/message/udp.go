@@ -232,6 +232,11 @@ func (x *UDP) make(k *udpSocket) (err error) {
 	if k.file, err = x.store.Make(x.sys.NewSocket(k.want.Family, unix.SOCK_DGRAM)); err != nil {
 		return err
 	}
+	if x.Relay != nil {
+		moved := *k.want
+		moved.SocketOptions = x.Relay.MoveToHost(moved.SocketOptions)
+		k.want = &moved
+	}
 	o := options(x.sys, k.file.FD(), k.want.Family)
 	if err := o.Write(k.want.SocketOptions); err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"slices"
@@ -167,4 +168,30 @@ func parseIGMP6(text string) ([]group, error) {
 		list = append(list, group{netip.AddrFrom16([16]byte(b)), f[1]})
 	}
 	return list, nil
+}
+
+// HasMember reports whether a socket of this host has joined a multicast group, or that is not known.
+func HasMember(a netip.Addr) bool {
+	family := unix.AF_INET6
+	if a.Is4() {
+		family = unix.AF_INET
+	}
+	all, err := interfaceGroups(family)
+	return err != nil || slices.ContainsFunc(all, func(g group) bool { return g.addr == a.WithZone("") })
+}
+
+// MoveGroups changes the settings of a socket so that it joins on one interface the groups whose own this host lacks.
+func MoveGroups(settings map[string]string, device string) {
+	var moved []string
+	for text := range strings.FieldsSeq(settings[groups]) {
+		if g, err := parseGroup(text); err == nil && device != "" { // else join reports it
+			if _, lacks := net.InterfaceByName(g.device); lacks != nil {
+				text = group{g.addr, device}.String()
+			}
+		}
+		moved = append(moved, text)
+	}
+	if slices.Sort(moved); len(moved) > 0 {
+		settings[groups] = strings.Join(slices.Compact(moved), " ")
+	}
 }

@@ -23,8 +23,6 @@ const (
 // Filter is the key of a socket filter.
 const Filter = filter
 
-const dropAll = "0600000000000000" // the program that returns 0, of kernel.TCPDropAll
-
 // interfaces are options that name an interface by its number.
 func interfaces() []option {
 	return []option{
@@ -80,11 +78,7 @@ func (s Socket) filter() (program, why string, err error) {
 	case len(b) == 0:
 		return "", "", nil
 	case s.Kind == Conn:
-		// Restored connections whose other end is gone keep a filter of ours.
-		if program = hex.EncodeToString(b); program != dropAll {
-			why = "a filter of a connection (SO_ATTACH_FILTER) is not supported"
-		}
-		return "", why, nil
+		return "", "a filter of a connection (SO_ATTACH_FILTER) is not supported", nil
 	}
 	locked, err := s.Sys.SockInt(s.FD, unix.SOL_SOCKET, unix.SO_LOCK_FILTER)
 	if locked != 0 {

@@ -109,7 +109,7 @@ func (s Socket) readTimes(to []value) ([]value, error) {
 }
 
 // Write sets what the socket must have before its queues are filled. Sizes of buffers,
-// SO_REUSEADDR and what depends on repair mode are left to the caller.
+// SO_REUSEADDR is left to the caller.
 func (s Socket) Write(want image.SocketOptions) error {
 	if err := s.checkNames(want); err != nil {
 		return err

@@ -46,7 +46,7 @@ type option struct {
 const V6Only = "v6only"
 
 // Keys of options that callers look at. They are read here and set by their own code,
-// as repair mode and the size of queues depend on them.
+// as bind(2) and the size of queues depend on them.
 const (
 	ReuseAddr = "reuseaddr"
 	SndBuf    = "sndbuf"   // as getsockopt reports it: twice what was asked for

@@ -9,7 +9,7 @@ for mpi in mpich openmpi; do
 	rm -f "$top/gate3" "$top/gate6" "$top/out"
 
 	cd ../lam
-	lam boot --local 2 --spares 1 --network host # as between a user's hosts
+	lam boot --local 2 --spares 1
 	mpirun --preflight -n 4 -H n1:2,n2:2 rounds.$mpi "$top/gate" >"$top/out" 2>"$top/err" &
 	await 3
 	lam checkpoint 1

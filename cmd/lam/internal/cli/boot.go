@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
@@ -26,9 +25,9 @@ of lampause at the same path, unless you give --ship. All hosts and the network 
 checked first; if a check fails, nothing is left on any host. A host can be in one
 booted cluster at a time, and a cluster that root boots serves all users.
 
-Firewalls must pass ports 7946 (TCP and UDP), 7947 and 7948 (TCP), and 7949 (UDP with
-vxlan, else TCP). Where logind kills processes at logout, first run
-"loginctl enable-linger" on each host.
+Firewalls must pass ports 7946 (TCP and UDP), and 7947 to 7949 (TCP); jobs need no
+others. Where logind kills processes at logout, first run "loginctl enable-linger"
+on each host.
 
 This machine:
 --local starts up to 64 nodes, n1, n2 and so on, with the spares last. Each is a set
@@ -39,24 +38,16 @@ Health checks:
 --health runs on every node, with your rights and the node's name in $LAM_NODE. If it
 ends with an error or takes too long, the node is drained, and the first line of its
 output is the reason. Three passes in a row take the node back. No node is drained for
-a check that cannot be run, or that fails on more than half of the nodes.
-
-Networks:
-  vxlan    default for root on hosts; works across routers and in clouds
-  host     the hosts' own network; needs no network namespaces
-  tap      slower, as a process relays the frames
-  macvlan  default with --local; hosts need one switch that accepts additional MAC addresses
-
-Without --network, each job of a user's cluster gets host, or tap behind a firewall.`
+a check that cannot be run, or that fails on more than half of the nodes.`
 
 // bootCommand is lam boot, with its flags.
 type bootCommand struct {
-	app                                           *App
-	nodes, spares, slots, mtu                     int
-	subnet, daemon, network, fence, metrics, pods string
-	wait, orphan                                  time.Duration
-	on                                            hostFlags
-	health                                        healthFlags
+	app                            *App
+	nodes, spares, slots, mtu      int
+	subnet, daemon, fence, metrics string
+	wait, orphan                   time.Duration
+	on                             hostFlags
+	health                         healthFlags
 }
 
 func newBoot(a *App) *cobra.Command {
@@ -77,8 +68,7 @@ func newBoot(a *App) *cobra.Command {
 	b.health.add(f)
 	f.Var(usertext.DurationFlag(&b.wait, local.DefaultWait), "wait", "how long to wait for all nodes to be alive")
 	f.StringVar(&b.subnet, "subnet", "", "network of the nodes with --local, a /16 (default "+local.DefaultSubnet().String()+")")
-	f.StringVar(&b.pods, "pod-range", "", "`NET` for the addresses of ranks outside the hosts' network, a /8 to a /16; they cannot reach servers in it (default "+job.DefaultPodRange+")")
-	f.StringVar(&b.network, "network", "", "`KIND` of network between ranks: vxlan, tap, macvlan or host")
+	cmdline.IgnoreNetworkFlags(f, "network", "pod-range")
 	f.IntVar(&b.mtu, "mtu", 0, "MTU with --local, in bytes (default 65520)")
 	f.StringVar(&b.fence, "fence-with", "", "`COMMAND` that speeds up recovery by fencing: the leader appends a dead host's name, and exit status 0 means that it is off")
 	f.Var(usertext.DurationFlag(&b.orphan, 0), "orphan", "how long ranks stay paused on a host that has lost the cluster, before they end (default 10m)")
@@ -89,10 +79,6 @@ func newBoot(a *App) *cobra.Command {
 }
 
 func (b *bootCommand) run(cmd *cobra.Command, _ []string) error {
-	podRange, err := b.app.PodRange(b.pods)
-	if err != nil {
-		return err
-	}
 	check, err := b.health.daemonArgs(cmd.Flags())
 	if err != nil {
 		return err
@@ -107,14 +93,14 @@ func (b *bootCommand) run(cmd *cobra.Command, _ []string) error {
 			return err
 		}
 		o.Spares, o.Slots, o.Wait, o.Daemon = b.spares, b.slots, b.wait, strings.Fields(b.daemon)
-		o.Network, o.Daemon = b.network, slices.Concat(o.Daemon, cmdline.PodRangeArgs(podRange), check)
+		o.Daemon = append(o.Daemon, check...)
 		return b.bootHosts(cmd, o)
 	case b.fence != "" || b.orphan != 0 || b.metrics != "":
 		return cmdline.Usage("--fence-with, --orphan and --metrics are for hosts, which --hostfile FILE or -H HOST,... names")
 	case !here:
 		return cmdline.Usage("which nodes? --hostfile FILE or -H HOST,... names hosts, --local N starts N nodes on this machine")
 	}
-	o := local.Options{Nodes: b.nodes, Spares: b.spares, Slots: b.slots, MTU: b.mtu, Network: b.network, Wait: b.wait, PodRange: podRange, More: check}
+	o := local.Options{Nodes: b.nodes, Spares: b.spares, Slots: b.slots, MTU: b.mtu, Wait: b.wait, More: check}
 	if b.subnet != "" {
 		p, err := netip.ParsePrefix(b.subnet)
 		if err != nil {

@@ -68,8 +68,7 @@ A failure is only a warning.
 
 Hosts:
 With -H or --hostfile, no jobs are run. It checks each host, compares clocks and CPUs,
-measures the networks between them on the daemons' ports, which must be free, and says
-which network a job would get.
+measures the networks between them on the daemons' ports, which must be free.
 
 File systems:
 --files tests, for up to a minute, whether all hosts see rolled-back files correctly, also
@@ -79,11 +78,11 @@ DIR/.lampause.tried, which ends the warning about an untested file system for jo
 
 // doctorCommand is lam doctor, with its flags.
 type doctorCommand struct {
-	app                   *App
-	stage, network, files string
-	on                    hostFlags
-	quick, submit         bool
-	wait                  time.Duration
+	app           *App
+	stage, files  string
+	on            hostFlags
+	quick, submit bool
+	wait          time.Duration
 }
 
 func newDoctor(a *App) *cobra.Command {
@@ -111,7 +110,6 @@ func newDoctor(a *App) *cobra.Command {
 	cmd.Flags().BoolVar(&d.quick, "quick", false, "only check the machine, in a second: no program is run, and there are no verdicts")
 	cmd.Flags().BoolVar(&d.submit, "submit", false, "test the site by two batch jobs, with the options that follow")
 	cmd.Flags().Var(usertext.DurationFlag(&d.wait, selftest.DefaultLimit), "wait", "how long the test jobs may take; with --submit the default is a day")
-	cmd.Flags().StringVar(&d.network, "network", "", "`KIND` of network, as for lam boot")
 	cmd.Flags().StringVar(&d.files, "files", "", "only test file rollback on the file system of `DIR`")
 	cmd.Flags().StringVar(&d.stage, "stage", "", "used by the command itself")
 	_ = cmd.Flags().MarkHidden("stage")
@@ -133,11 +131,7 @@ func (d *doctorCommand) run(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
-		o.Network = d.network
 		return d.app.printer().showHosts(hosts.Examine(cmd.Context(), o))
-	}
-	if d.network != "" {
-		return cmdline.Usage("--network is for other hosts: name them with -H or --hostfile")
 	}
 	c, err := d.config()
 	if err != nil {

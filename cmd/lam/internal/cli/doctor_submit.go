@@ -33,7 +33,7 @@ func separateSubmitOptions(root *cobra.Command, args []string) []string {
 
 // testSite is lam doctor --submit. options are those of the batch system.
 func (d *doctorCommand) testSite(cmd *cobra.Command, options []string) error {
-	if d.quick || d.files != "" || d.network != "" || d.on.given() {
+	if d.quick || d.files != "" || d.on.given() {
 		return cmdline.Usage("--submit goes with no other option of lam doctor than --wait and -o")
 	}
 	if !cmd.Flags().Changed("wait") {

@@ -104,25 +104,21 @@ func (p *privateCluster) boot(ctx context.Context, r private.Request) ([]job.Hos
 	if err != nil {
 		return nil, fmt.Errorf("name of this machine: %w", err)
 	}
-	pods, err := p.PodRange("")
-	if err != nil {
-		return nil, err
-	}
 	lookups, cancel := context.WithTimeout(ctx, private.LookupLimit)
 	defer cancel()
 	nodes, used := private.Nodes(r.Hosts, hostname, func(name string) bool { return private.IsHere(lookups, hostname, name) })
 	if len(nodes) > 1 {
-		return used, p.bootOn(ctx, lamd, nodes, pods)
+		return used, p.bootOn(ctx, lamd, nodes)
 	}
 	slots := max(r.Ranks, cmp.Or(nodes[0].Slots, runtime.NumCPU()))
 	p.bootArgs = fmt.Sprintf("--local 1 --slots %d", slots)
-	if _, err = local.Boot(ctx, local.Options{Dirs: p.dirs, Lamd: lamd, Nodes: 1, Spares: r.Spares, Slots: slots, PodRange: pods}); err != nil {
+	if _, err = local.Boot(ctx, local.Options{Dirs: p.dirs, Lamd: lamd, Nodes: 1, Spares: r.Spares, Slots: slots}); err != nil {
 		_, _ = local.Halt(context.WithoutCancel(ctx), p.dirs, true) // the state directory; err says more
 	}
 	return nil, err
 }
 
-func (p *privateCluster) bootOn(ctx context.Context, lamd string, nodes []hostfile.Entry, pods job.PodRange) error {
+func (p *privateCluster) bootOn(ctx context.Context, lamd string, nodes []hostfile.Entry) error {
 	ports, err := hosts.ParsePorts(cmp.Or(p.Env.Get("LAM_BATCH_PORTS"), cmdline.SharedPorts))
 	if err != nil {
 		return cmdline.WithExit(job.ExitConfig, fmt.Errorf("LAM_BATCH_PORTS: %w", err))
@@ -134,8 +130,7 @@ func (p *privateCluster) bootOn(ctx context.Context, lamd string, nodes []hostfi
 	p.bootArgs = "-H " + strings.Join(names, ",")
 	_, err = hosts.Boot(ctx, hosts.Options{
 		Hosts: nodes, Launcher: hosts.DefaultLauncher(), Lamd: lamd, Version: version.Build().String(), Wait: local.DefaultWait,
-		Daemon:  append(cmdline.PodRangeArgs(pods), hosts.PreferHostNetwork),
-		Network: "tap", Ports: ports, RuntimeDir: p.dirs.Runtime, StateDir: p.dirs.State, Say: func(string) {},
+		Ports: ports, RuntimeDir: p.dirs.Runtime, StateDir: p.dirs.State, Say: func(string) {},
 	})
 	return err
 }
