@@ -54,18 +54,10 @@ func SetTried(dir, by string) error {
 
 // remember writes a new file in the place of whatever has its name, which may be a link.
 func remember(name, text string) error {
-	f, err := os.CreateTemp(filepath.Dir(name), tried+".")
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(text)
-	if err = errors.Join(err, f.Chmod(0o644), f.Close()); err == nil { // for everybody
-		err = os.Rename(f.Name(), name)
-	}
-	if err != nil {
-		_ = os.Remove(f.Name())
-	}
-	return err
+	return statefile.WriteWhole(name, tried+".", func(f *os.File) error {
+		_, err := f.WriteString(text)
+		return errors.Join(err, f.Chmod(0o644)) // for everybody
+	})
 }
 
 func saysTried(dir, kind string) bool {

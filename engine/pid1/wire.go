@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
@@ -99,9 +100,8 @@ func receive(sock int, v any) ([]int, error) {
 	if err != nil {
 		return nil, fmt.Errorf("receive message: %w", err)
 	}
-	fds, err := rights(oob[:oobn])
+	fds := kernel.ParseRights(oob[:oobn])
 	switch {
-	case err != nil:
 	case n == 0:
 		err = ErrGone
 	case flags&(unix.MSG_TRUNC|unix.MSG_CTRUNC) != 0:
@@ -114,23 +114,6 @@ func receive(sock int, v any) ([]int, error) {
 	if err != nil {
 		closeAll(fds)
 		return nil, err
-	}
-	return fds, nil
-}
-
-// rights returns the descriptors of a control message, even when it also returns an error.
-func rights(oob []byte) ([]int, error) {
-	msgs, err := unix.ParseSocketControlMessage(oob)
-	if err != nil {
-		return nil, fmt.Errorf("parse control message: %w", err)
-	}
-	var fds []int
-	for i := range msgs {
-		got, err := unix.ParseUnixRights(&msgs[i])
-		if err != nil {
-			return fds, fmt.Errorf("parse descriptors: %w", err)
-		}
-		fds = append(fds, got...)
 	}
 	return fds, nil
 }

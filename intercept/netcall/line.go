@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel"
 )
 
 // message is one step of a call. With neither Request nor Reply, it is ready, commit or cancel.
@@ -109,10 +111,8 @@ func receivePacket(socket int, packet []byte) (n, fd int, err error) {
 	if err != nil {
 		return 0, -1, err
 	}
-	if all, _ := unix.ParseSocketControlMessage(control[:size]); len(all) > 0 { // the kernel has written it
-		if rights, _ := unix.ParseUnixRights(&all[0]); len(rights) > 0 { // likewise
-			return n, rights[0], nil
-		}
+	if rights := kernel.ParseRights(control[:size]); len(rights) > 0 {
+		return n, rights[0], nil
 	}
 	return n, -1, nil
 }

@@ -141,3 +141,13 @@ func InDirectory(root, dir string, fn func() error) error {
 		return fn()
 	})
 }
+
+// ParseRights returns the descriptors in the control messages that recvmsg(2) has written.
+func ParseRights(control []byte) (fds []int) {
+	list, _ := unix.ParseSocketControlMessage(control) // those of the kernel are well-formed
+	for i := range list {
+		rights, _ := unix.ParseUnixRights(&list[i]) // other kinds have none
+		fds = append(fds, rights...)
+	}
+	return fds
+}

@@ -119,23 +119,13 @@ func receive(from *net.UnixConn) ([]*os.File, error) {
 	if n == 0 {
 		return nil, io.EOF
 	}
-	messages, err := unix.ParseSocketControlMessage(oob[:oobn])
-	if err != nil {
-		return nil, err
-	}
 	var files []*os.File
-	for i := range messages {
-		fds, err := unix.ParseUnixRights(&messages[i])
-		if err != nil {
+	for _, fd := range kernel.ParseRights(oob[:oobn]) {
+		unix.CloseOnExec(fd)
+		if err := unix.SetNonblock(fd, true); err != nil { // for Go's poller
 			return nil, err
 		}
-		for _, fd := range fds {
-			unix.CloseOnExec(fd)
-			if err := unix.SetNonblock(fd, true); err != nil { // for Go's poller
-				return nil, err
-			}
-			files = append(files, os.NewFile(uintptr(fd), "of the pod"))
-		}
+		files = append(files, os.NewFile(uintptr(fd), "of the pod")) //nolint:gosec // a descriptor
 	}
 	if len(files) < 2 {
 		return nil, fmt.Errorf("%d files, want a link and a door", len(files))

@@ -57,16 +57,7 @@ func (a *archive) save(ctx context.Context, p *localPod) error {
 	if err := os.MkdirAll(a.dir, 0o700); err != nil {
 		return fmt.Errorf("archive output: %w", err)
 	}
-	tmp, err := os.CreateTemp(a.dir, ".out-*")
-	if err != nil {
-		return fmt.Errorf("archive output: %w", err)
-	}
-	defer func() { _ = os.Remove(tmp.Name()) }() // renamed when all went well
-	err = errors.Join(p.copyOutput(ctx, tmp), tmp.Close())
-	if err != nil {
-		return fmt.Errorf("archive output: %w", err)
-	}
-	if err := os.Rename(tmp.Name(), a.path(p.id)); err != nil {
+	if err := statefile.WriteWhole(a.path(p.id), ".out-*", func(f *os.File) error { return p.copyOutput(ctx, f) }); err != nil {
 		return fmt.Errorf("archive output: %w", err)
 	}
 	return a.trim()

@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/api/control"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 )
 
@@ -216,13 +217,9 @@ func (l *Link) receive(ctx context.Context) error {
 		return err
 	}
 	l.Outputs, l.Caller = m.Outputs, m.Caller
-	msgs, err := unix.ParseSocketControlMessage(oob[:on])
-	if err != nil || len(msgs) != 1 {
-		return errors.Join(unix.EBADF, err)
-	}
-	fds, err := unix.ParseUnixRights(&msgs[0])
-	if err != nil || len(fds) != len(l.Stdio) {
-		return errors.Join(unix.EBADF, err)
+	fds := kernel.ParseRights(oob[:on])
+	if len(fds) != len(l.Stdio) {
+		return unix.EBADF
 	}
 	for i, fd := range fds {
 		unix.CloseOnExec(fd)

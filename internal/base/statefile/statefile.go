@@ -25,19 +25,30 @@ func Unfinished(path string) ([]string, error) {
 // Replace replaces the file path by data, durably: under another name first, which
 // is renamed when it is on disk. Only its owner may read it.
 func Replace(path string, data []byte) error {
-	dir := filepath.Dir(path)
-	f, err := os.CreateTemp(dir, unfinished)
+	err := WriteWhole(path, unfinished, func(f *os.File) error {
+		_, err := f.Write(data)
+		return errors.Join(err, f.Sync())
+	})
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(data)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
+	return SyncDir(filepath.Dir(path))
+}
+
+// WriteWhole gives the name path to a new file once write has filled it. Until then it has one that os.CreateTemp makes of
+// pattern, in the same directory. Nothing is synced.
+func WriteWhole(path, pattern string, write func(*os.File) error) error {
+	f, err := os.CreateTemp(filepath.Dir(path), pattern)
+	if err != nil {
+		return err
+	}
+	if err = errors.Join(write(f), f.Close()); err == nil {
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	return SyncDir(dir)
+	return nil
 }
 
 // ReplaceJSON is Replace with v as JSON, indented for people.

@@ -98,11 +98,7 @@ func serve(socket *os.File) {
 		if err != nil || n == 0 {
 			return
 		}
-		var fds []int
-		if messages, _ := unix.ParseSocketControlMessage(control[:size]); len(messages) > 0 {
-			fds, _ = unix.ParseUnixRights(&messages[0]) // none in other kinds
-		}
-		if len(fds) == 2 {
+		if fds := kernel.ParseRights(control[:size]); len(fds) == 2 {
 			go answer(os.NewFile(uintptr(fds[0]), Command), fds[1]) // a file server that hangs holds up only its own files
 		} else if len(fds) == 1 { // there was no room for both; the client reads an end
 			_ = unix.Close(fds[0])

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 )
 
@@ -89,15 +90,7 @@ func hear(c *net.UnixConn, v any) (fd int, err error) {
 		return -1, net.ErrClosed
 	}
 	fd = -1
-	if oobn > 0 {
-		messages, err := unix.ParseSocketControlMessage(oob[:oobn])
-		if err != nil {
-			return -1, err
-		}
-		fds, err := unix.ParseUnixRights(&messages[0])
-		if err != nil {
-			return -1, err
-		}
+	if fds := kernel.ParseRights(oob[:oobn]); len(fds) > 0 {
 		fd = fds[0] // there is room for one
 	}
 	if err := json.Unmarshal(b[:n], v); err != nil {
