@@ -220,17 +220,3 @@ func (v *server) leave(end int) {
 	must(v.s.t, unix.Sendmsg(v.way[0], []byte{0}, unix.UnixRights(end), nil, 0))
 	must(v.s.t, unix.Close(end))
 }
-
-// do has the server do something.
-func (v *server) do(f func(end int)) {
-	v.s.t.Helper()
-	oob := make([]byte, unix.CmsgSpace(4))
-	_, n, _, _, err := unix.Recvmsg(v.way[1], make([]byte, 1), oob, unix.MSG_CMSG_CLOEXEC)
-	must(v.s.t, err)
-	m, err := unix.ParseSocketControlMessage(oob[:n])
-	must(v.s.t, err)
-	fds, err := unix.ParseUnixRights(&m[0])
-	must(v.s.t, err)
-	f(fds[0])
-	v.leave(fds[0])
-}
