@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/memory"
 )
@@ -15,8 +14,8 @@ import (
 // Between Stop and Rollback, the memory that the ranks will get back counts as taken.
 //
 // It returns when to call it again: the less memory is left, the sooner. Call it after Resume and after
-// Stop as well. It needs no disk, so it ignores its arguments and never fails.
-func (p *Pod) Relieve(*image.JobDir, time.Duration) (again time.Duration, err error) {
+// Stop as well.
+func (p *Pod) Relieve() (again time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, free := range []func(){ // in the order of what the loss costs
@@ -37,7 +36,7 @@ func (p *Pod) Relieve(*image.JobDir, time.Duration) (again time.Duration, err er
 		free()
 		p.pool.DropSpares()
 	}
-	return again, nil
+	return again
 }
 
 // crowds reports whether copies have to be freed now, and when to look again. p.mu is held.

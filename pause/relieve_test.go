@@ -28,12 +28,9 @@ func scarce(t *testing.T, b Backing, p ...*program) (*Pod, *image.JobDir, *atomi
 }
 
 // short lets a pod find no memory left for a moment.
-func short(t *testing.T, pod *Pod, dir *image.JobDir, left *atomic.Int64) {
-	t.Helper()
+func short(pod *Pod, left *atomic.Int64) {
 	defer left.Store(left.Swap(0))
-	if _, err := pod.Relieve(dir, time.Minute); err != nil {
-		t.Fatal(err)
-	}
+	pod.Relieve()
 }
 
 func mustCapture(t *testing.T, pod *Pod, e job.Epoch, backing string) {
@@ -64,7 +61,7 @@ func TestGiveWay(t *testing.T) {
 				runtime.Gosched()
 			}
 			done := snap.use() // keeps the copy mapped, wherever the Write is
-			short(t, pod, dir, left)
+			short(pod, left)
 			n := 0
 			err := snap.Procs[0].Pages.Each(testCtx(t), 1, func(_ uint64, data []byte) error {
 				n += len(data) - bytes.Count(data, []byte{0})
@@ -104,7 +101,7 @@ func wantGivenUp(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch, first e
 		t.Errorf("commit: %v", err)
 	}
 	if err := pod.Abandon(testCtx(t), e); err != nil || pod.Copies() != 0 {
-		t.Errorf("%v; %d bytes are kept", err, pod.Copies())
+		t.Errorf("%d bytes are kept", pod.Copies())
 	}
 }
 
@@ -115,7 +112,7 @@ func TestRelieveWritten(t *testing.T) {
 	if _, err := pod.Write(testCtx(t), 1, dir, image.Options{}, Extra{}); err != nil {
 		t.Fatal(err)
 	}
-	if short(t, pod, dir, left); pod.Copies() != 0 {
+	if short(pod, left); pod.Copies() != 0 {
 		t.Errorf("%d bytes are kept", pod.Copies())
 	}
 	keepEpoch(t, pod, dir, 1)
@@ -186,8 +183,8 @@ func TestRelieve(t *testing.T) {
 			left.Store(2 * before)
 			want = before
 		}
-		if _, err := pod.Relieve(nil, 0); err != nil || pod.Copies() != want || before < 48<<20 {
-			t.Errorf("epoch %d: %v; copies took %d bytes, and take %d", e, err, before, pod.Copies())
+		if pod.Relieve(); pod.Copies() != want || before < 48<<20 {
+			t.Errorf("epoch %d: copies took %d bytes, and take %d", e, before, pod.Copies())
 		}
 		rollbackCompared(t, pod, e)
 	}
@@ -200,7 +197,7 @@ func TestUnbufferedEpochStays(t *testing.T) {
 	pod, dir, left := scarce(t, BackingAuto, p)
 	pod.thrift.left = 1
 	mustCapture(t, pod, 1, "held")
-	short(t, pod, dir, left)
+	short(pod, left)
 	keepEpoch(t, pod, dir, 1)
 	runsFree(t, p.pid(), "after the write")
 	rollbackCompared(t, pod, 1)
@@ -215,8 +212,8 @@ func TestRoomForRollback(t *testing.T) {
 	if _, err := pod.Stop(testCtx(t)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := pod.Relieve(dir, time.Minute); err != nil || pod.Copies() == 0 {
-		t.Fatalf("%v; the copy of a program that has kept its size takes %d bytes", err, pod.Copies())
+	if pod.Relieve(); pod.Copies() == 0 {
+		t.Fatalf("the copy of a program that has kept its size takes %d bytes", pod.Copies())
 	}
 	for _, r := range pod.committed.Procs[0].Pages.Ranges() {
 		if r.Len() > 32<<20 {
@@ -228,8 +225,8 @@ func TestRoomForRollback(t *testing.T) {
 			}
 		}
 	}
-	if _, err := pod.Relieve(dir, time.Minute); err != nil || pod.Copies() != 0 {
-		t.Errorf("%v; %d bytes are kept", err, pod.Copies())
+	if pod.Relieve(); pod.Copies() != 0 {
+		t.Errorf("%d bytes are kept", pod.Copies())
 	}
 	rollbackCompared(t, pod, 1)
 }

@@ -149,7 +149,7 @@ func TestGiveWayWhileLingering(t *testing.T) {
 	pod.cfg.Budget = 3 << 20 // enough for its private memory
 	newPool(pod, nil, func(...int) int64 { return left.Load() })
 	mustCapture(t, pod, 1, "held")
-	short(t, pod, dir, left)
+	short(pod, left)
 	if pod.tentative != nil {
 		t.Fatal("the epoch is kept")
 	}

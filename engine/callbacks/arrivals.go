@@ -51,8 +51,11 @@ func (a *arrivals) next() bool {
 	return err == nil
 }
 
-// count returns how many programs have arrived.
+// count returns how many programs have arrived. a may be nil.
 func (a *arrivals) count() (n int) {
+	if a == nil {
+		return 0
+	}
 	if err := a.raw.Control(func(fd uintptr) { n = a.read(fd) }); err != nil { // closed: the pod ends
 		return 0
 	}

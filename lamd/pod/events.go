@@ -10,7 +10,6 @@ import (
 	"github.com/lampause/lampause/engine/callbacks"
 	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/internal/api/podapi"
-	"github.com/lampause/lampause/internal/kernel/devices"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/files"
 	"github.com/lampause/lampause/lamd/pod/launch"
@@ -123,19 +122,18 @@ func (s *supervisor) applyLease(ctx context.Context, a lease.Action) error {
 	return nil
 }
 
-// takingPart returns the configuration for programs that take part in their checkpoints.
-func (s *supervisor) takingPart() callbacks.Config {
+// listenCallbacks makes the callbacks of the programs that take part in their checkpoints.
+func (s *supervisor) listenCallbacks() error {
 	tell := func(kind string) func(string) {
 		return func(text string) {
 			s.log.Warn().Str("kind", kind).Msg(text)
 			s.events.Add(podapi.Event{Kind: kind, Text: text})
 		}
 	}
-	return callbacks.Config{
-		Processes: s.owners,
-		Here:      func() { s.events.Add(podapi.Event{Kind: record.TakesPart}) },
-		Waits:     tell(record.Waits), Failed: tell(record.Objects), Asked: s.askCheckpoint, Suffix: s.suffix, Log: s.log,
-	}
+	s.callbacks = callbacks.New(callbacks.Config{Processes: s.owners, Waits: tell(record.Waits), Failed: tell(record.Objects), Log: s.log})
+	return s.callbacks.Listen(callbacks.Listener{
+		Suffix: s.suffix, Here: func() { s.events.Add(podapi.Event{Kind: record.TakesPart}) }, Asked: s.askCheckpoint,
+	})
 }
 
 // askCheckpoint asks the leader for a checkpoint on behalf of a program. It returns when the
@@ -148,7 +146,7 @@ func (s *supervisor) askCheckpoint(ctx context.Context) {
 }
 
 // owners names the rank of each process for the user, by its number in /proc.
-func (s *supervisor) owners() map[int]string {
+func (s *supervisor) owners() (map[int]string, error) {
 	whose := map[int]string{}
 	for pid, r := range s.procs.Everybody() {
 		whose[pid] = fmt.Sprintf("%s %d", s.spec.Spec.Member(), r)
@@ -156,13 +154,5 @@ func (s *supervisor) owners() map[int]string {
 			whose[pid] = "node " + string(s.spec.Node)
 		}
 	}
-	return whose
-}
-
-// watchGPUs warns of the first rank that opens a GPU.
-func (s *supervisor) watchGPUs(ctx context.Context) error {
-	if text := devices.AwaitGPU(ctx, s.owners); text != "" {
-		s.events.Warn(text)
-	}
-	return nil
+	return whose, nil
 }

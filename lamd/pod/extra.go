@@ -61,10 +61,16 @@ func decodeExtra(b []byte) (*extra, error) {
 	return &x, nil
 }
 
+// checkExtra refuses what decodeExtra would.
+func checkExtra(b []byte) error {
+	_, err := decodeExtra(b)
+	return err
+}
+
 // capture takes the extra of an epoch. Precondition: the ranks are frozen, PMI
 // and stdin are paused.
 func (s *supervisor) capture(e job.Epoch) (*extra, error) {
-	x := &extra{Version: extraVersion, Epoch: e, PIDs: map[job.Rank]int{}, CPUs: s.procs.Homes(), TakesPart: s.consent.Known()}
+	x := &extra{Version: extraVersion, Epoch: e, PIDs: map[job.Rank]int{}, CPUs: s.procs.Homes(), TakesPart: s.callbacks.Known()}
 	x.Services = s.net.Services()
 	var err error
 	if x.State, err = s.stdio.State(); err != nil {

@@ -29,7 +29,7 @@ func TestEpochAtTheEndOfARank(t *testing.T) {
 	}
 	procs := launch.New(launch.Config{Spec: &job.Spec{Ranks: 1}, Local: []job.Rank{0}})
 	procs.PutBack([]job.Exit{{Rank: 0}})
-	s := &supervisor{net: &hostnet.Network{}, stdio: streams, mpi: &mpi.Library{Server: server}, exits: record.NewExits(""), procs: procs, consent: &callbacks.Programs{}}
+	s := &supervisor{net: &hostnet.Network{}, stdio: streams, mpi: &mpi.Library{Server: server}, exits: record.NewExits(""), procs: procs, callbacks: &callbacks.Programs{}}
 	x, err := s.capture(1)
 	if err != nil {
 		t.Fatal(err)

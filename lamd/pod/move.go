@@ -59,7 +59,7 @@ func (s *supervisor) survey(ctx context.Context, base anonmem.Version) (*anonmem
 	if err := s.closeWires(ctx); err != nil {
 		return nil, err
 	}
-	defer s.consent.Continue()
+	defer s.callbacks.Continue()
 	s.procs.Holds.Freezing()
 	if err := s.held(); err != nil {
 		return nil, err
@@ -149,18 +149,8 @@ func (s *supervisor) rejoin(ctx context.Context, q podapi.PhaseRequest) (podapi.
 	}
 	r.Notes = append(r.Notes, s.changedReads(ctx)...)
 	s.procs.PutBack(x.Exits)
-	s.tentative, s.rejoined = nil, true
+	s.tentative = nil
 	return r, s.putBack(x, q, false)
-}
-
-// tellBack notifies the programs that take part of a recovery. Those that stood still for a move know already
-// that they continue.
-func (s *supervisor) tellBack(ctx context.Context, still bool) error {
-	if !s.rejoined {
-		return s.consent.Back(ctx, s.back, still)
-	}
-	s.consent.Again()
-	return nil
 }
 
 // standbyRoutes registers what brings a standby forward.

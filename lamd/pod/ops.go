@@ -8,21 +8,18 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lampause/lampause/engine/checkpoint"
-	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/lamd/pod/files"
 	"github.com/lampause/lampause/lamd/pod/launch"
+	"github.com/lampause/lampause/lamd/pod/podengine"
 	"github.com/lampause/lampause/lamd/pod/record"
 	"github.com/lampause/lampause/lamd/pod/stdio"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/ptrace"
 	"github.com/lampause/lampause/process/socket"
-	"github.com/lampause/lampause/process/wishes"
 )
 
 // Do implements phase.Work: one op of the leader on engine, output, input
@@ -45,8 +42,8 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	case podapi.OpPrepare:
 		err = s.prepare(ctx)
 	case podapi.OpFreeze:
-		if r, err = s.freeze(ctx, q.Epoch, q.Live); err != nil {
-			s.consent.Continue()
+		if r, err = s.freeze(ctx, q); err != nil {
+			s.callbacks.Continue()
 		}
 	case podapi.OpCaptureSend:
 		r, err = s.captureSend(ctx, q.Epoch, q.Oldest, q.Leaves)
@@ -57,9 +54,7 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	case podapi.OpResume:
 		r, err = s.resume(ctx, q)
 	case podapi.OpWrite:
-		s.engine.ShareRoom(q.Common)
-		s.engine.ExpectReplica(q.Replicated)
-		r, err = s.write(ctx, q.Epoch)
+		r, err = s.write(ctx, q)
 	case podapi.OpCommit:
 		r, err = s.commit(ctx, q.Epoch, q.Oldest)
 	case podapi.OpAbandon:
@@ -94,17 +89,12 @@ func (s *supervisor) dispatch(ctx context.Context, q podapi.PhaseRequest) (podap
 	return r, err
 }
 
-// goOn resumes PMI, input, and the programs that waited for the checkpoint, after the ranks have
-// resumed.
+// goOn resumes PMI and input, after the ranks have resumed.
 func (s *supervisor) goOn() {
 	s.pairer.current.Store(nil)
-	s.consent.Continue()
 	s.mpi.Resume()
 	s.stdio.Resume()
 }
-
-// lingered is called when ranks go on that have waited for their image.
-func (s *supervisor) lingered(stood time.Duration) { s.stood.Add(int64(stood)) }
 
 // standStill stops PMI and input after the ranks were frozen.
 func (s *supervisor) standStill() {
@@ -131,17 +121,14 @@ func (s *supervisor) prepare(ctx context.Context) error {
 	if err := s.held(); err != nil {
 		return err
 	}
-	err := s.consent.Prepare(ctx)
+	err := s.session.Prepare(ctx)
 	if err != nil {
 		return cmp.Or(s.held(), err)
 	}
 	return nil
 }
 
-// errUnasked refuses a checkpoint because a program that takes part was not asked.
-var errUnasked = errors.New("a program wants to be asked before")
-
-func (s *supervisor) freeze(ctx context.Context, e job.Epoch, live bool) (podapi.PhaseReply, error) {
+func (s *supervisor) freeze(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	heldSince := s.procs.Holds.Freezing()
 	if err := s.held(); err != nil {
 		return podapi.PhaseReply{}, err
@@ -151,8 +138,6 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch, live bool) (podapi
 		return podapi.PhaseReply{}, fmt.Errorf("a rank is ending: %w", podapi.ErrRetry)
 	case s.kept.Load() == nil && s.procs.Starting():
 		return podapi.PhaseReply{}, fmt.Errorf("the tasks are starting: %w", podapi.ErrRetry)
-	case s.consent.Unasked(): // the leader is about to learn of the program
-		return podapi.PhaseReply{}, fmt.Errorf("%w: %w", errUnasked, podapi.ErrRetry)
 	}
 	restless := s.procs.Calm()
 	if restless != nil && s.kept.Load() != nil { // any first epoch is better than none
@@ -162,54 +147,31 @@ func (s *supervisor) freeze(ctx context.Context, e job.Epoch, live bool) (podapi
 	if err := s.shield.Raise(); err != nil {
 		return podapi.PhaseReply{}, err
 	}
-	freeze := s.engine.Freeze
-	if live {
-		freeze = s.engine.FreezeLive
-	}
-	r, ends, err := freeze(ctx, e)
-	if err != nil && s.fabric != nil && s.consent.Unasked() { // the provider has just opened its device
-		err = fmt.Errorf("%w: %w", errUnasked, podapi.ErrRetry)
-	}
+	r, ends, err := s.engine.Freeze(ctx, q)
 	if err != nil {
 		return r, err
 	}
-	if err = s.mpi.Started(ends); err == nil && s.consent.Unasked() { // it appeared while others were being stopped
-		err = errUnasked
-	}
+	err = s.mpi.Started(ends)
 	if err == nil && restless == nil {
 		err = s.procs.Calm() // a process may have ended before it was frozen
 	}
 	if err == nil { // no process has died, so the peers may see these connections end
 		err = errors.Join(s.net.Sockets().LetGoUnheld(), s.net.FlushDatagrams(ctx))
 	}
-	if err == nil && (heldSince(s.engine.Frozen()) || !s.lease.Valid()) {
+	if err == nil && (heldSince(s.session.Frozen()) || !s.lease.Valid()) {
 		err = errors.New("the ranks were suspended meanwhile")
 	}
 	if err != nil {
-		return podapi.PhaseReply{}, errors.Join(fmt.Errorf("%w: %w", err, podapi.ErrRetry), s.engine.Abandon(context.WithoutCancel(ctx), e))
+		return podapi.PhaseReply{}, errors.Join(fmt.Errorf("%w: %w", err, podapi.ErrRetry), s.engine.Abandon(context.WithoutCancel(ctx), q.Epoch))
 	}
 	s.standStill()
 	return r, nil
 }
 
-// captureSend also captures the supervisor's own state while memory is being copied, and preserves
-// the files that are rolled back with the job.
+// captureSend also captures the supervisor's own state while memory is being copied.
 func (s *supervisor) captureSend(ctx context.Context, e, oldest job.Epoch, leaves bool) (podapi.PhaseReply, error) {
-	writers, err := s.writers()
-	if err == nil {
-		err = s.files.StopWrites(ctx, undo.Frozen{Init: s.procs.InitPID(), Processes: s.engine.Frozen()}, writers)
-	}
+	r, err := s.engine.CaptureSend(ctx, oldest)
 	if err != nil {
-		return podapi.PhaseReply{}, err
-	}
-	begun := make(chan error, 1)
-	go func() {
-		stay, err := s.files.Begin(ctx, e, oldest, writers)
-		s.stay = stay
-		begun <- err
-	}()
-	r, err := s.engine.CaptureSend(ctx)
-	if err = errors.Join(err, <-begun); err != nil {
 		return r, err
 	}
 	x, err := s.capture(e)
@@ -222,7 +184,6 @@ func (s *supervisor) captureSend(ctx context.Context, e, oldest job.Epoch, leave
 
 // resume ends the stall. A torn pod reports that in an event, which reaches every leader.
 func (s *supervisor) resume(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
-	s.stood.Store(0)
 	if q.Suspended {
 		if err := s.procs.Holds.Take(ctx, launch.ByUser); err != nil {
 			return podapi.PhaseReply{}, err
@@ -231,10 +192,6 @@ func (s *supervisor) resume(ctx context.Context, q podapi.PhaseRequest) (podapi.
 	r, err := s.pairer.resume(ctx, s.engine, q)
 	switch {
 	case err == nil && q.Live: // PMI and input stand, too
-		s.consent.ContinueLater()
-	case err == nil && r.Held: // lingered follows
-		s.consent.ContinueLater()
-		s.goOn()
 	case err == nil:
 		s.goOn()
 	case errors.Is(err, socket.ErrTorn):
@@ -243,21 +200,13 @@ func (s *supervisor) resume(ctx context.Context, q podapi.PhaseRequest) (podapi.
 	return r, err
 }
 
-// writers lists the files that the ranks have open for writing, for the witness.
-func (s *supervisor) writers() ([]witness.Writer, error) {
-	if !s.spec.Spec.Undoes() {
-		return nil, nil
-	}
-	return checkpoint.Writers(s.engine.Writers())
-}
-
-func (s *supervisor) write(ctx context.Context, e job.Epoch) (podapi.PhaseReply, error) {
+func (s *supervisor) write(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	x, before := s.tentative, stdio.State{}
 	if kept := s.kept.Load(); kept != nil {
 		before = kept.State
 	}
-	if x == nil || x.Epoch != e {
-		return podapi.PhaseReply{}, fmt.Errorf("nothing is captured of epoch %d", e)
+	if x == nil || x.Epoch != q.Epoch {
+		return podapi.PhaseReply{}, fmt.Errorf("nothing is captured of epoch %d", q.Epoch)
 	}
 	x.Findings = s.changedReads(ctx)
 	full := *x
@@ -270,23 +219,19 @@ func (s *supervisor) write(ctx context.Context, e job.Epoch) (podapi.PhaseReply,
 	if err != nil {
 		return podapi.PhaseReply{}, err
 	}
-	w, err := s.engine.Write(ctx, e, blob, full.Counts())
+	w, err := s.engine.Write(ctx, q, podengine.Contents{Extra: blob, Counts: full.Counts(), Accept: checkExtra, Trial: s.planTrial()})
 	if err != nil {
 		return podapi.PhaseReply{}, err
 	}
 	w = image.Brief(w)
-	w.Stay = job.Stay{Outside: s.stay.Outside, Notes: slices.Concat(s.stay.Notes, w.Stay.Notes, s.scratch.Warnings())}
-	if err := s.checkImage(ctx, e, &w); err != nil {
-		return podapi.PhaseReply{}, err
-	}
-	stood := float64(s.stood.Load()) / float64(time.Millisecond)
-	return podapi.PhaseReply{Written: &w, Bytes: w.Size(), Copies: s.engine.Copies(), StoodMS: stood}, nil
+	stood := float64(s.session.Stood()) / float64(time.Millisecond)
+	return podapi.PhaseReply{Written: &w, Bytes: w.Size(), Copies: s.session.Pod.Copies(), StoodMS: stood}, nil
 }
 
 // commit makes e the epoch to return to. The log may still return to an earlier epoch, down to
 // oldest, which this pod cannot know.
 func (s *supervisor) commit(ctx context.Context, e, oldest job.Epoch) (r podapi.PhaseReply, err error) {
-	if err := s.engine.Commit(ctx, e); err != nil {
+	if err := s.session.Commit(ctx, e); err != nil {
 		return r, err
 	}
 	kept := s.tentative
@@ -326,7 +271,6 @@ func (s *supervisor) stop(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 	if q.Live {
 		return s.stopStill(ctx, q)
 	}
-	s.rejoined = false
 	if !s.lease.Valid() {
 		return podapi.PhaseReply{}, launch.ErrUnleased
 	}
@@ -337,7 +281,7 @@ func (s *supervisor) stop(ctx context.Context, q podapi.PhaseRequest) (podapi.Ph
 		}
 		s.standStill()
 		s.lifelines.Dismiss(q.Lost)
-		return s.engine.Frozen(), nil
+		return s.session.Frozen(), nil
 	})
 	if err != nil {
 		return r, err
@@ -398,13 +342,9 @@ func (s *supervisor) rollback(ctx context.Context, q podapi.PhaseRequest) (podap
 	if err != nil {
 		return r, err
 	}
-	renumbered, err := s.identities.Restore(ctx, undo.Frozen{Init: s.procs.InitPID(), Processes: s.engine.Frozen()}, s.engine.Returned())
-	if err != nil {
-		return podapi.PhaseReply{LostRanks: s.spec.Placement.Ranks}, err
-	}
-	r.Notes = slices.Concat(r.Notes, renumbered, x.Findings)
+	r.Notes = append(r.Notes, x.Findings...)
 	s.procs.PutBack(x.Exits)
-	s.tentative, s.back = nil, wishes.RolledBack
+	s.tentative = nil
 	return r, s.putBack(x, q, false)
 }
 
@@ -432,16 +372,8 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 	if err != nil {
 		return r, err
 	}
-	pod := undo.Frozen{Init: s.procs.InitPID(), Processes: s.engine.Frozen()}
-	if err := s.files.StopWritesAgain(ctx, pod); err != nil {
-		return r, err
-	}
-	renumbered, err := s.identities.Restore(ctx, pod, s.engine.Returned())
-	if err != nil {
-		return r, err
-	}
 	r.Notes = append(r.Notes, job.Notes(job.NoteAttribute, unbound)...)
-	r.Notes = slices.Concat(r.Notes, renumbered, s.files.Inherit(x.Files), x.Findings)
+	r.Notes = slices.Concat(r.Notes, s.files.Inherit(x.Files), x.Findings)
 	for _, path := range x.Awaited {
 		r.Notes = append(r.Notes, job.LockLost(path))
 	}
@@ -455,10 +387,10 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 		return r, err
 	}
 	if x.TakesPart {
-		s.consent.Expect()
+		s.callbacks.Expect()
 	}
 	s.kept.Store(x)
-	s.tentative, s.back = nil, wishes.Restarted
+	s.tentative = nil
 	return r, s.putBack(x, q, true)
 }
 
@@ -478,15 +410,12 @@ func (s *supervisor) release(ctx context.Context, e job.Epoch, suspended bool) (
 	}
 	over := s.procs.Exits()
 	var r podapi.PhaseReply
-	err := s.procs.Holds.Release(ctx, s.engine.Frozen(), func(still bool) (err error) {
-		if err := s.tellBack(ctx, still); err != nil {
-			return err // the ranks stay frozen, and the leader has the pod rebuilt
-		}
+	err := s.procs.Holds.Release(ctx, s.session.Frozen(), func(still bool) (err error) {
 		if err := s.files.GoOn(files.ByRecovery); err != nil {
 			return err
 		}
 		r, err = s.engine.Release(ctx, still)
-		return err
+		return err // the ranks stay frozen then, and the leader has the pod rebuilt
 	})
 	if err != nil {
 		return r, err

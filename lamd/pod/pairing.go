@@ -18,7 +18,7 @@ import (
 	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/pod/engine"
+	"github.com/lampause/lampause/lamd/pod/podengine"
 	"github.com/lampause/lampause/process/socket"
 )
 
@@ -49,7 +49,7 @@ func (p *pairer) find(h podapi.Header) *socket.Pairing {
 }
 
 // captureRecv carries out that op.
-func (p *pairer) captureRecv(ctx context.Context, e *engine.Engine, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
+func (p *pairer) captureRecv(ctx context.Context, e *podengine.Engine, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	reply, pairing, err := e.CaptureRecv(ctx)
 	if err == nil {
 		reply.Sum = pairing.Sum(pairing.Routes()...)
@@ -59,7 +59,7 @@ func (p *pairer) captureRecv(ctx context.Context, e *engine.Engine, q podapi.Pha
 }
 
 // resume has the engine resume with the marks of the other ends.
-func (p *pairer) resume(ctx context.Context, e *engine.Engine, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
+func (p *pairer) resume(ctx context.Context, e *podengine.Engine, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
 	pairing := p.find(q.Header)
 	if pairing == nil {
 		return podapi.PhaseReply{}, fmt.Errorf("attempt %d has captured no connections to resume", q.Attempt)

@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"slices"
 
+	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/engine/trial"
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/base/progress"
-	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/lamd/pod/engine"
 	"github.com/lampause/lampause/lamd/pod/launch"
 )
 
@@ -47,7 +45,7 @@ func (s *supervisor) preflight(ctx context.Context) ([]string, error) {
 	if err := s.closeWires(ctx); err != nil {
 		return nil, err
 	}
-	defer s.consent.Continue()
+	defer s.callbacks.Continue()
 	s.procs.Holds.Freezing()
 	if !s.lease.Valid() {
 		return nil, launch.ErrUnleased
@@ -56,21 +54,11 @@ func (s *supervisor) preflight(ctx context.Context) ([]string, error) {
 	return s.engine.Preflight(ctx)
 }
 
-// checkImage refuses an image that could not be restored. With --preflight the first one is rebuilt on trial.
-func (s *supervisor) checkImage(ctx context.Context, e job.Epoch, w *job.Written) error {
-	err := s.engine.Check(ctx, e, func(blob []byte) error {
-		_, err := decodeExtra(blob)
-		return err
-	})
-	if err != nil || !s.spec.Spec.Preflight || s.kept.Load() != nil {
-		return err
-	}
-	self, _ := s.net.ForInit()
-	err = engine.Trial(ctx, w.Dir, s.owner.UID, s.owner.GID, s.spec.Polled, self.Self)
-	s.log.Info().Err(err).Uint64("epoch", uint64(e)).Msg("trial restore")
-	if errors.Is(err, trial.ErrSkipped) {
-		w.Stay.Notes = append(slices.Clip(w.Stay.Notes), err.Error())
+// planTrial returns the trial restore that --preflight asks for of the first image, or nil.
+func (s *supervisor) planTrial() *trial.Request {
+	if !s.spec.Spec.Preflight || s.kept.Load() != nil {
 		return nil
 	}
-	return err
+	self, _ := s.net.ForInit()
+	return &trial.Request{Pod: &sandbox.Owner{UID: s.owner.UID, GID: s.owner.GID}, Hosted: self.Self}
 }

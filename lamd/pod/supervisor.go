@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lampause/lampause/engine"
 	"github.com/lampause/lampause/engine/callbacks"
 	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/internal/api/podapi"
@@ -26,7 +27,6 @@ import (
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/internal/governor"
 	"github.com/lampause/lampause/lamd/peer/liveness"
-	"github.com/lampause/lampause/lamd/pod/engine"
 	"github.com/lampause/lampause/lamd/pod/fabric"
 	"github.com/lampause/lampause/lamd/pod/files"
 	"github.com/lampause/lampause/lamd/pod/hostnet"
@@ -36,12 +36,12 @@ import (
 	"github.com/lampause/lampause/lamd/pod/mpi"
 	"github.com/lampause/lampause/lamd/pod/network"
 	"github.com/lampause/lampause/lamd/pod/phase"
+	"github.com/lampause/lampause/lamd/pod/podengine"
 	"github.com/lampause/lampause/lamd/pod/record"
 	"github.com/lampause/lampause/lamd/pod/stdio"
 	"github.com/lampause/lampause/mpi/remote"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/scratch"
-	"github.com/lampause/lampause/process/wishes"
 )
 
 // errKilled ends Run after POST /v1/kill.
@@ -49,33 +49,33 @@ var errKilled = errors.New("killed by order")
 
 // supervisor holds the parts of a running pod.
 type supervisor struct {
-	dir    string
-	spec   podapi.PodSpec
-	owner  launch.Owner
-	log    zerolog.Logger
-	net    *hostnet.Network
-	engine *engine.Engine
-	pairer pairer
+	dir     string
+	spec    podapi.PodSpec
+	owner   launch.Owner
+	log     zerolog.Logger
+	net     *hostnet.Network
+	engine  *podengine.Engine
+	session *engine.Session // of engine
+	pairer  pairer
 
-	mpi        *mpi.Library
-	stdio      *stdio.Streams
-	events     *record.Events
-	exits      *record.Exits
-	phases     *phase.Machine
-	lease      *lease.Keeper
-	procs      *launch.Processes
-	files      *files.Files
-	identities undo.Identities
-	scratch    *scratch.Tracker
-	shield     *network.Shield
-	watch      *network.Watch
-	lifelines  *liveness.Set
-	governor   *governor.Governor
+	mpi       *mpi.Library
+	stdio     *stdio.Streams
+	events    *record.Events
+	exits     *record.Exits
+	phases    *phase.Machine
+	lease     *lease.Keeper
+	procs     *launch.Processes
+	files     *files.Files
+	scratch   *scratch.Tracker
+	shield    *network.Shield
+	watch     *network.Watch
+	lifelines *liveness.Set
+	governor  *governor.Governor
 
 	suffix string      // ends the names of abstract sockets
 	frozen atomic.Bool // a checkpoint has begun, ever
 
-	consent   *callbacks.Programs
+	callbacks *callbacks.Programs
 	fabric    *fabric.Server       // nil unless the job has one
 	directory *directory.Directory // nil unless that is the site's
 	board     meter.Board          // progress of ops
@@ -86,12 +86,8 @@ type supervisor struct {
 	changed   atomic.Pointer[[]string]      // the result of compareDir
 	kept      atomic.Pointer[extra]         // of the newest committed epoch, nil before the first
 	tentative *extra                        // of the checkpoint under way; only ops use it, which run one at a time
-	stay      job.Stay                      // likewise: files that a recovery to that epoch leaves unchanged
-	stood     atomic.Int64                  // ns for which the ranks have waited for the image of the last checkpoint
-	rejoined  bool                          // likewise: they did not, but stood still while others moved
 	standing  atomic.Bool                   // the pod is on standby
 	left      atomic.Bool                   // its ranks have moved, and go on elsewhere
-	back      wishes.Event                  // likewise: how the ranks came back to an epoch
 }
 
 // runSupervisor is the second stage of `lamd pod DIR`: it runs inside S until
@@ -200,7 +196,7 @@ func (s *supervisor) makeParts() error {
 		s.stdio.KeepInput(s.spec.Incarnation)
 	}
 	s.events = record.NewEvents(s.spec.Incarnation)
-	if s.consent, err = callbacks.New(s.takingPart()); err != nil {
+	if err := s.listenCallbacks(); err != nil {
 		return err
 	}
 	if err := s.listenFabric(); err != nil {
@@ -222,14 +218,14 @@ func (s *supervisor) makeParts() error {
 	if err != nil {
 		return err
 	}
-	s.identities = undo.Identities{Files: undo.FilesOf(&s.spec.Spec), Witness: s.procs.Files}
-	s.engine, err = engine.New(engine.Config{
-		Pod: s.spec, Ranks: s.members, Processes: s.procs, Lingered: s.lingered, Undone: s.files.Undone, Guard: s.files.Guard, Overdue: s.overdue, Log: s.log,
-		Scratch: s.scratch, Streams: s.net.Sockets().Streams(), Identities: s.identities.Table,
+	s.engine, err = podengine.New(podengine.Config{
+		Pod: s.spec, Ranks: s.members, Processes: s.procs, Journal: s.files.Driver(), Callbacks: s.callbacks, Overdue: s.overdue, Log: s.log,
+		Scratch: s.scratch, Streams: s.net.Sockets().Streams(),
 	})
 	if err != nil {
 		return err
 	}
+	s.session = s.engine.Session()
 	s.shield = network.NewShield(network.Ranks{
 		Protected: func() bool { return isProtected(s) },
 		Running:   s.procs.Running,
@@ -257,7 +253,7 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 	g.Go(func() error { return s.watchBacklog(ctx) })
 	g.Go(func() error { return s.phases.Watch(ctx) })
 	g.Go(func() error { return s.keepLease(ctx) })
-	g.Go(func() error { return s.procs.Holds.Run(ctx, s.engine.BetweenSteps) })
+	g.Go(func() error { return s.procs.Holds.Run(ctx, s.session.Pod.BetweenSteps) })
 	g.Go(func() error { return s.watchInput(ctx) })
 	g.Go(func() error { return s.watchDir(ctx) })
 	g.Go(func() error { return s.files.Watch(ctx) })
@@ -277,10 +273,9 @@ func (s *supervisor) run(ctx context.Context, l net.Listener) error {
 		g.Go(func() error { return s.mpi.WatchFinalize(ctx, s.procs.Everybody, s.phases.Idle) })
 	}
 	g.Go(func() error { return s.watch.Run(ctx) })
-	g.Go(func() error { return s.consent.Run(ctx) })
-	g.Go(func() error { return s.engine.Run(ctx, nil) })
+	g.Go(func() error { return s.callbacks.Run(ctx) })
+	g.Go(func() error { s.session.Run(ctx, s.events.Warn); return nil })
 	g.Go(func() error { return s.procs.Watch(ctx, s.tellEnd) })
-	g.Go(func() error { return s.watchGPUs(ctx) })
 	if s.fabric != nil {
 		g.Go(func() error { return s.fabric.Run(ctx) })
 		g.Go(func() error { return s.watchFabric(ctx) })
@@ -375,10 +370,10 @@ func (s *supervisor) watchDir(ctx context.Context) error {
 func (s *supervisor) currentHeader() podapi.Header { return *s.header.Load() }
 
 // members returns the ranks as the engine sees them.
-func (s *supervisor) members() []engine.Rank {
-	var out []engine.Rank
+func (s *supervisor) members() []podengine.Rank {
+	var out []podengine.Rank
 	for _, r := range s.procs.Ranks() {
-		m := engine.Rank{Rank: r.Rank, Inner: r.Inner, Given: s.givenTo(r.Rank)}
+		m := podengine.Rank{Rank: r.Rank, Inner: r.Inner, Given: s.givenTo(r.Rank)}
 		if r.Exit == nil {
 			m.PID = r.PID
 		}

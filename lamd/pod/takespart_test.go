@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/engine/callbacks"
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/pod/launch"
@@ -68,7 +67,7 @@ func TestNobodyIsAskedWhileRanksStand(t *testing.T) {
 	for why, ttl := range map[string]time.Duration{"suspended": 0, "lease": time.Hour} { // that of the start does not count
 		s := &supervisor{
 			procs: launch.New(launch.Config{Spec: &job.Spec{Ranks: 1}, Local: []job.Rank{0}}),
-			lease: lease.New(ttl, 0), consent: &callbacks.Programs{},
+			lease: lease.New(ttl, 0),
 		}
 		if ttl == 0 {
 			s.procs.Holds.Note(launch.ByUser)

@@ -120,6 +120,9 @@ func (t *Tracker) Warn(path, why string) {
 
 // Warnings returns the first few results of Warn.
 func (t *Tracker) Warnings() []string {
+	if t == nil {
+		return nil
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.notes)

@@ -152,6 +152,15 @@ func (p *Programs) Tell(e Event) {
 // Expected errors: *Refusal with those that have not returned, or failed.
 func (p *Programs) Answers(ctx context.Context) error { return p.answers(ctx, "has not returned") }
 
+// PIDs lists the programs that can be notified.
+func (p *Programs) PIDs() []int {
+	pids := make([]int, len(p.pages))
+	for i, g := range p.pages {
+		pids[i] = g.pid
+	}
+	return pids
+}
+
 // Inside returns the programs that are in critical sections now. It may be called while
 // another method waits.
 func (p *Programs) Inside() []Objection {

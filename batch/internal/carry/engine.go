@@ -108,6 +108,8 @@ type Hooks struct {
 	// Standing is called when nothing more reaches the standard streams. printed says how much of the
 	// program's output has reached them, for an engine where that may be less than the program wrote.
 	Standing func(printed string) error
+	// Captured is called by an engine that captures the pending signals after Standing.
+	Captured func() error
 	// Outside may be called after Standing, with the files that another node might lack.
 	Outside func([]undo.OutsideFile)
 	// Repeats is called after Standing if some of the output beyond printed has reached them, too.

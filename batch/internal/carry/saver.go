@@ -106,14 +106,21 @@ func (s *saver) save(ctx context.Context, last bool) saved {
 	s.streams.SetEager(relayed)
 	defer s.streams.SetEager(false)
 	begun, took := time.Now(), wait.Stopwatch()
+	undisturbed := func() error {
+		switch standing = time.Since(begun); {
+		case !last && s.suspended.Load():
+			return errSuspended
+		case s.disturbed():
+			return errTerminated
+		}
+		return nil
+	}
 	got, err := s.program.Checkpoint(ctx, s.images, last, Hooks{
+		Captured: undisturbed,
 		Standing: func(printed string) (err error) {
-			if !last && s.suspended.Load() {
-				return errSuspended
-			}
 			s.streams.SetEager(false)
-			if s.disturbed() {
-				return errTerminated
+			if err := undisturbed(); err != nil {
+				return err
 			}
 			if m, err = s.streams.Mark(); err != nil {
 				return err

@@ -2,6 +2,7 @@ package proctool
 
 import (
 	"cmp"
+	"errors"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -11,14 +12,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/solo"
-	"github.com/lampause/lampause/engine/checkpoint"
+	"github.com/lampause/lampause/engine"
+	"github.com/lampause/lampause/engine/restart"
 	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/migrate"
-	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/wishes"
 	"github.com/lampause/lampause/test/progtest"
 	"github.com/lampause/lampause/test/tier"
@@ -33,13 +34,13 @@ func withoutJournal(t *testing.T, x fixture) {
 }
 
 // faulty starts a fixture and makes the calls of a pod of it fail.
-func faulty(t *testing.T, w *world, x fixture, argv []string, sites *progtest.Sites) (*life, *pause.Pod, *progtest.Fault) {
+func faulty(t *testing.T, w *world, x fixture, argv []string, sites *progtest.Sites) (*life, *engine.Session, *progtest.Fault) {
 	withoutJournal(t, x)
 	w.file = true
 	l := w.start(append([]string{"run"}, argv...)...)
 	w.until("step 0 ")
 	f := &progtest.Fault{Sites: sites}
-	pod, err := solo.NewPod(kernel.New(f.Hook), l.pid, cmp.Or(x.files, "truncate"), solo.Outsiders{})
+	pod, err := solo.NewSession(kernel.New(f.Hook), l.pid, job.FilePolicy(cmp.Or(x.files, "truncate")), solo.Outsiders{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +58,7 @@ func TestCheckpointFaults(t *testing.T) {
 		l, pod, f := faulty(t, w, x, argv, sites)
 		for epoch, hit := job.Epoch(1), "none"; hit != ""; epoch++ {
 			f.Arm(int(epoch)) //nolint:gosec // small
-			err := solo.Capture(t.Context(), pod, &Checkpoint{PID: l.pid, Epoch: epoch}, solo.Outsiders{})
+			err := (&Checkpoint{PID: l.pid, Epoch: epoch}).Capture(t.Context(), pod)
 			hit = f.Arm(0)
 			t.Logf("%s: %v", hit, err)
 			if aerr := pod.Abandon(t.Context(), epoch); aerr != nil {
@@ -66,7 +67,7 @@ func TestCheckpointFaults(t *testing.T) {
 			if st, serr := procfs.ReadStatus(l.pid); serr != nil || (st.TracerPid != 0) != kernel.InterceptsByPtrace() {
 				t.Fatalf("%s: %+v %v", hit, st, serr)
 			}
-			if checkpoint.Transient(err) {
+			if engine.Transient(err) {
 				hit = "refused for the moment"
 			} else if hit == "" && err != nil {
 				t.Fatalf("undisturbed checkpoint: %v", err)
@@ -94,14 +95,14 @@ func TestRollbackFaults(t *testing.T) {
 		}
 		defer func() { _ = d.Close() }()
 		c := &Checkpoint{PID: l.pid, Epoch: 1, Patience: wishes.Patience}
-		if err := c.Take(t.Context(), pod, d, solo.Outsiders{}, image.Options{}); err != nil {
+		if err := c.Take(t.Context(), pod, d, image.Options{}); err != nil {
 			t.Fatal(err)
 		}
 		img, err := d.Open(c.Epoch, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := pod.Adopt(t.Context(), img, nil); err != nil {
+		if err := pod.Pod.Adopt(t.Context(), img, nil); err != nil {
 			t.Fatal(err)
 		}
 		for gen, hit := uint64(1), "none"; hit != ""; gen += 2 {
@@ -121,7 +122,7 @@ func TestRollbackFaults(t *testing.T) {
 					t.Fatalf("after %s (%v): %v", hit, err, again)
 				}
 			}
-			if _, err := pod.Release(t.Context()); err != nil {
+			if _, err := pod.Release(t.Context(), false); err != nil {
 				t.Fatalf("after %s: release: %v", hit, err)
 			}
 		}
@@ -179,7 +180,7 @@ func restartFaults(t *testing.T, w *world, x fixture, want string, sites *progte
 			continue
 		}
 		if err == nil { // in spite of the failure, if there was one
-			runOn(t, w, n, built, img.Manifest().Ranks[0], x, want, hit)
+			runOn(t, w, n, built, img.Manifest(), x, want, hit)
 			if hit == "" {
 				return
 			}
@@ -196,11 +197,19 @@ func restartFaults(t *testing.T, w *world, x fixture, want string, sites *progte
 
 // runOn lets a program that was restarted run to its end, which has to be that of
 // an undisturbed run.
-func runOn(t *testing.T, w *world, n *sandbox.Sandbox, built *solo.Rebuilt, root int, x fixture, want, hit string) {
+func runOn(t *testing.T, w *world, n *sandbox.Sandbox, built *restart.Pod, m *image.Manifest, x fixture, want, hit string) {
 	if hit == "" {
 		progtest.WantSettled(t, job.Texts(built.Notes())...)
 	}
-	if _, err := built.Release(t.Context()); err != nil {
+	root := m.Ranks[0]
+	s, err := solo.NewSession(kernel.New(nil), built.Processes.PIDs()[root], "", solo.Outsiders{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err = s.Restore(t.Context(), built, m); err == nil {
+		_, err = solo.Release(t.Context(), s)
+	}
+	if err = errors.Join(err, s.Close()); err != nil {
 		t.Fatalf("after %q: %v", hit, err)
 	}
 	ws, err := n.Wait(t.Context(), root)

@@ -169,7 +169,7 @@ func TestHangs(t *testing.T) {
 	l := w.start("run", build(t, "deaf"))
 	w.until("step 1 ")
 	out, code := w.tryLam("checkpoint", "--pid", pidArg(l), "--out", "ckpt", "--patience", "100ms")
-	if code != 70 || !strings.Contains(out, `(deaf): callback "never" has not returned`) {
+	if code != 70 || !strings.Contains(out, fmt.Sprintf(`callback "never" of process %d (deaf) has not returned`, l.pid)) {
 		t.Errorf("exit code %d: %s", code, out)
 	}
 	var c Checkpoint
@@ -217,7 +217,7 @@ func TestAskedAgain(t *testing.T) {
 	}
 	l := w.start("run", build(t, "asked"))
 	w.until("step 1 ")
-	pod, err := solo.NewPod(kernel.New(nil), l.pid, "truncate", solo.Outsiders{})
+	pod, err := solo.NewSession(kernel.New(nil), l.pid, "truncate", solo.Outsiders{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -226,7 +226,7 @@ func TestAskedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	tries := 0
-	c := &Checkpoint{PID: l.pid, Epoch: 1, Patience: wishes.Patience, Standing: func() error {
+	c := &Checkpoint{PID: l.pid, Epoch: 1, Patience: wishes.Patience, Captured: func() error {
 		if tries++; tries == 1 {
 			if err := os.Rename(file("new"), file("mapped")); err != nil {
 				return err
@@ -235,7 +235,7 @@ func TestAskedAgain(t *testing.T) {
 		_, err := os.Stat(file("asked"))
 		return err
 	}}
-	err = c.Take(t.Context(), pod, images, solo.Outsiders{}, image.Options{})
+	err = c.Take(t.Context(), pod, images, image.Options{})
 	if err = errors.Join(err, pod.Close(), images.Close()); err != nil || tries != 2 {
 		t.Errorf("%d attempts: %v", tries, err)
 	}
@@ -323,7 +323,7 @@ func TestForksAsBefore(t *testing.T) {
 	l := w.start("run", build(t, "takespart"))
 	w.until("step 0 ")
 	calls, fails := 0, 0
-	pod, err := solo.NewPod(kernel.New(func(op string, _ int) unix.Errno {
+	pod, err := solo.NewSession(kernel.New(func(op string, _ int) unix.Errno {
 		if op == "inject madvise" {
 			if calls++; calls == fails {
 				return unix.EIO
@@ -337,7 +337,7 @@ func TestForksAsBefore(t *testing.T) {
 	defer func() { _ = pod.Close() }()
 	for epoch := job.Epoch(1); fails == 0 || calls >= fails; epoch++ {
 		calls, fails = 0, fails+1
-		err := solo.Capture(t.Context(), pod, &Checkpoint{PID: l.pid, Epoch: epoch}, solo.Outsiders{})
+		err := (&Checkpoint{PID: l.pid, Epoch: epoch}).Capture(t.Context(), pod)
 		t.Logf("call %d failed: %v", fails, err) // some are done without
 		if err := pod.Abandon(t.Context(), epoch); err != nil {
 			t.Fatal(err)

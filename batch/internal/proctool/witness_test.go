@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/solo"
-	"github.com/lampause/lampause/engine/checkpoint"
+	"github.com/lampause/lampause/engine"
 	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/image"
@@ -53,7 +53,7 @@ func TestFilesGoBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.open()
-		runOn(t, w, n, built, img.Manifest().Ranks[0], x, want, "restart")
+		runOn(t, w, n, built, img.Manifest(), x, want, "restart")
 		w.files(n, witness.Order{Op: witness.End})
 	})
 }
@@ -81,7 +81,7 @@ func (w *world) files(n *sandbox.Sandbox, o witness.Order) {
 func (w *world) backAndForth(n *sandbox.Sandbox, p pid1.Process) *image.Reader {
 	t := w.t
 	t.Helper()
-	pod, err := solo.NewPod(kernel.New(nil), p.Outer, "truncate", solo.Outsiders{})
+	pod, err := solo.NewSession(kernel.New(nil), p.Outer, "truncate", solo.Outsiders{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,19 +92,19 @@ func (w *world) backAndForth(n *sandbox.Sandbox, p pid1.Process) *image.Reader {
 	}
 	defer func() { _ = d.Close() }()
 	c := &Checkpoint{PID: p.Outer, Epoch: 1} // a later one where it was given up and taken again
-	c.Standing = func() error {
+	c.Captured = func() error {
 		_, err := n.Files(t.Context(), witness.Order{Op: witness.Begin, Epoch: c.Epoch, Writers: writersOf(t, p.Outer)})
 		return err
 	}
-	for err = c.Take(t.Context(), pod, d, solo.Outsiders{}, image.Options{}); checkpoint.Transient(err); {
-		err = c.Take(t.Context(), pod, d, solo.Outsiders{}, image.Options{})
+	for err = c.Take(t.Context(), pod, d, image.Options{}); engine.Transient(err); {
+		err = c.Take(t.Context(), pod, d, image.Options{})
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	img, err := d.Open(c.Epoch, 0)
 	if err == nil {
-		err = pod.Adopt(t.Context(), img, nil)
+		err = pod.Pod.Adopt(t.Context(), img, nil)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -117,7 +117,7 @@ func (w *world) backAndForth(n *sandbox.Sandbox, p pid1.Process) *image.Reader {
 		w.files(n, witness.Order{Op: witness.Back, Epoch: c.Epoch, Claim: fmt.Sprint("rollback", i)})
 		_, err := pod.Rollback(t.Context(), c.Epoch, uint64(i+1)) //nolint:gosec // small
 		if err == nil {
-			_, err = pod.Release(t.Context())
+			_, err = pod.Release(t.Context(), false)
 		}
 		if err != nil {
 			t.Fatalf("rollback %d: %v", i, err)

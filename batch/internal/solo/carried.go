@@ -1,6 +1,7 @@
 package solo
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -15,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/carry"
-	"github.com/lampause/lampause/engine/checkpoint"
+	"github.com/lampause/lampause/engine"
 	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/engine/undo"
@@ -25,7 +26,6 @@ import (
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/migrate"
 	"github.com/lampause/lampause/mpi/rankenv"
 	"github.com/lampause/lampause/pause"
@@ -33,27 +33,19 @@ import (
 	"github.com/lampause/lampause/process/wishes"
 )
 
-// Engine runs programs for package carry.
-type Engine struct {
-	Backing pause.Backing // as in pause.Config
-}
-
-// carried is a program that runs under lam, with the pod that takes all its checkpoints.
+// carried is a program that runs under lam, with the session that takes all its checkpoints.
 type carried struct {
 	ns         *sandbox.Sandbox
 	inner, pid int
-	pod        *pause.Pod
+	session    *engine.Session
+	stop       func() // ends the Run of session
 	files      *undo.Driver
-	identities undo.Identities
 	scratch    *scratch.Tracker
 	temp       string    // belongs to the images
 	newest     job.Epoch // that a run may resume from
 	changed    []string  // as in job.StartDir
-	given      []pause.External
-	durable    []string // as in pause.Config
+	durable    []string  // as in pause.Config
 	polled     job.PolledLimit
-	checker    checkpoint.Checker
-	buffer     buffer
 	preflight  bool      // as in carry.Around
 	tried      job.Epoch // the last one
 
@@ -161,32 +153,27 @@ func (en Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch,
 		return nil, nil, errors.Join(err, n.Close())
 	}
 	root := img.Manifest().Ranks[0]
-	c, err := en.newCarried(n, files, how.Scratch, root, built.PIDs()[root], a)
+	c, err := en.newCarried(n, files, how.Scratch, root, built.Processes.PIDs()[root], a)
+	if err != nil {
+		return nil, nil, errors.Join(err, built.Close(), n.Close())
+	}
 	stay = append(stay, files.InheritOutside(a.Outside)...)
-	requests, _, deaf := hear(a)
-	if deaf != nil {
-		stay = append(stay, job.Note{Kind: job.NoteInfo, Text: deaf.Error()})
+	c.newest = e
+	if c.requests, _, err = hear(a); err != nil {
+		stay = append(stay, job.Note{Kind: job.NoteInfo, Text: err.Error()})
+	}
+	var changed []job.Note
+	var failed []string
+	if _, err = c.scratch.Adopt(ctx, procfs.Root(n.PID()), img, true); err == nil {
+		changed, err = c.session.Restore(ctx, built, img.Manifest())
 	}
 	if err == nil {
-		_, err = c.scratch.Adopt(ctx, procfs.Root(n.PID()), img, true)
+		failed, err = Release(ctx, c.session)
 	}
-	pod := undo.Frozen{Init: n.PID(), Processes: built.Processes.Frozen()}
-	if err == nil {
-		err = files.StopWritesAgain(ctx, pod)
+	if err != nil {
+		return nil, nil, errors.Join(err, built.Close(), c.close())
 	}
-	var renumbered []job.Note
-	if err == nil {
-		renumbered, err = c.identities.Restore(ctx, pod, undo.Return{Record: img.Manifest().Identities, Epoch: e, Rebuilt: true})
-	}
-	var late []string
-	if err == nil {
-		c.requests, c.newest = requests, e
-		late, err = built.Release(ctx)
-	}
-	if err = errors.Join(err, built.Close()); err != nil {
-		return nil, nil, errors.Join(err, requests.Close(), n.Close())
-	}
-	return c, slices.Concat(notes, stay, renumbered, built.Notes(), job.Notes(job.NoteCallback, late...)), nil
+	return c, slices.Concat(notes, stay, changed, job.Notes(job.NoteCallback, failed...)), nil
 }
 
 // besideJournal returns the policy for the files that no journal restores.
@@ -213,14 +200,13 @@ func rollBackFiles(ctx context.Context, n *sandbox.Sandbox, e job.Epoch, a carry
 	return files, notes, nil
 }
 
-// newCarried makes the pod of a program that does not run yet.
+// newCarried makes the session of a program that does not run yet.
 func (en Engine) newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scratch.Tracker, inner, pid int, a carry.Around) (*carried, error) {
 	c := &carried{ns: n, temp: a.Temp, files: files, scratch: tracker, inner: inner, pid: pid, durable: a.Dirs, preflight: a.Preflight, polled: a.Polled}
-	c.buffer.backing, c.buffer.imagesInMemory = en.Backing, filesys.KindAt(a.Step).InMemory()
-	c.identities = undo.Identities{Files: files.Files, Witness: n.Files}
 	if len(a.Moved) > 0 || a.Script {
 		files.Root = procfs.Root(n.PID())
 	}
+	var given []pause.External
 	for i, f := range a.Stdio {
 		var st unix.Stat_t
 		if err := unix.Fstat(int(f.Fd()), &st); err != nil {
@@ -229,32 +215,31 @@ func (en Engine) newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scr
 		// Files that the script opened stay external: the code that knows their other contents restores them.
 		// Pipes of output keep their names wherever the program moves them, as by exec 2>&1.
 		if kind := st.Mode & unix.S_IFMT; kind == unix.S_IFREG || kind == unix.S_IFIFO && i > 0 {
-			c.given = append(c.given, pause.External{Name: pause.StdioNames()[i], Dev: st.Dev, Ino: st.Ino})
+			given = append(given, pause.External{Name: pause.StdioNames()[i], Dev: st.Dev, Ino: st.Ino})
 		}
 	}
 	inherited, err := inheritedExternals(&a)
 	if err != nil {
 		return nil, err
 	}
-	c.given = append(c.given, inherited...)
-	if c.pod, err = NewPod(kernel.New(nil), pid, string(besideJournal(a.Policy)), c.outsiders(), a.Temp); err != nil {
+	own := []string{a.Temp}
+	cfg, err := configure(kernel.New(nil), pid, besideJournal(a.Policy), own, append(given, inherited...), 0)
+	if err != nil {
 		return nil, err
 	}
-	c.buffer.watch(c.pod)
-	c.front = foreground(pid)
+	identities := &undo.Identities{Files: files.Files, Witness: n.Files}
+	p := &cfg.Pod
+	p.Root, p.Temporary, p.Durable, p.Scratch = cmp.Or(files.Root, p.Root), append(p.Temporary, localParents(files.Root, own)...), a.Dirs, tracker
+	p.Backing, p.Polled, p.ImagesInMemory, p.Alone = en.Backing, a.Polled, filesys.KindAt(a.Step).InMemory(), true
+	p.Streams, p.Identities, p.PIDs = p.Streams.Resetting(), identities.Table, n.PIDs
+	cfg.Unattended, cfg.Init, cfg.Files, cfg.Journal, cfg.Identities = true, n.PID, files.Files, files, identities.Restore
+	c.session = engine.New(cfg)
+	c.stop, c.front = runBeside(func(ctx context.Context) { c.session.Run(ctx, warn) }), foreground(pid)
 	return c, nil
-}
-
-func (c *carried) outsiders() Outsiders {
-	return Outsiders{
-		given: c.given, unattended: true, durable: c.durable, root: c.files.Root, scratch: c.scratch, polled: c.polled, journal: c.files.Files,
-		identities: c.identities.Table, pids: c.ns.PIDs, buffer: &c.buffer,
-	}
 }
 
 // Wait implements carry.Program. Processes that still read the program's output may finish.
 func (c *carried) Wait(ctx context.Context) (unix.WaitStatus, error) {
-	defer watchGPUs(ctx, c.ns.PID())()
 	status, err := c.ns.Wait(ctx, c.inner)
 	if err != nil || status.Signaled() {
 		return status, err
@@ -300,16 +285,20 @@ func (c *carried) Catches(s unix.Signal) (bool, error) {
 	return st.SigCgt&(1<<(uint(s)-1)) != 0, nil
 }
 
-// Close implements carry.Program. The pod is closed first: killed processes cannot finish exiting while
-// it traces them.
+// Close implements carry.Program.
 func (c *carried) Close() error {
 	c.once.Do(func() {
-		c.buffer.stop()
-		c.closed = errors.Join(c.requests.Close(), c.pod.Close(), c.ns.Close())
-		c.front()
+		c.closed = c.close()
 		warnUnrecorded(c.files.Stopped())
 	})
 	return c.closed
+}
+
+// close ends the program. The session is closed first: killed processes cannot finish exiting while it traces them.
+func (c *carried) close() error {
+	defer c.front()
+	c.stop()
+	return errors.Join(c.requests.Close(), c.session.Close(), c.ns.Close())
 }
 
 // Checkpoint implements carry.Program.
@@ -320,36 +309,25 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 	}
 	epoch = max(epoch, c.tried+1, c.newest+1) // one that failed or was removed has left nothing
 	begin, written := time.Now(), int64(0)
-	k := &Checkpoint{PID: c.pid, Epoch: epoch, Kill: last, Patience: wishes.Patience, own: []string{c.temp}, checker: &c.checker}
-	k.Preflight = c.preflight && c.newest == 0 && !last
-	var stay []string
-	var writers []witness.Writer
-	k.frozen = func(ctx context.Context) (err error) {
-		if writers, err = checkpoint.Writers(c.pod.Writers()); err != nil {
-			return err
-		}
-		return c.files.StopWrites(ctx, undo.Frozen{Init: c.ns.PID(), Processes: pause.Frozen(c.pod)}, writers)
+	k := &Checkpoint{
+		PID: c.pid, Epoch: epoch, Kill: last, Patience: wishes.Patience, Preflight: c.preflight && c.newest == 0 && !last, Captured: h.Captured,
+		own: []string{c.temp}, durable: c.durable, polled: c.polled, batch: true, oldest: c.newest,
 	}
-	k.Standing = func() error {
-		err := h.Standing("")
-		if err == nil {
-			stay, err = c.beginFiles(ctx, k.Epoch, writers)
-		}
+	var stay []string
+	k.frozen = func() error { return h.Standing("") } // first, as it completes outputs that the journal may preserve
+	k.written = func(w *job.Written) error {
 		if h.Outside != nil {
 			h.Outside(c.files.Outside())
 		}
-		return err
-	}
-	k.written = func(w *job.Written) error {
-		written = w.NewBytes
+		written, stay = w.NewBytes, c.warnOutside(w.Stay.Outside)
 		return h.Written(k.Epoch, k.Bytes)
 	}
 	defer func() { c.tried = k.Epoch }()
-	if err := k.Take(ctx, c.pod, images, c.outsiders(), image.Options{Direct: true}); err != nil {
+	if err := k.Take(ctx, c.session, images, image.Options{Direct: true}); err != nil {
 		if err = images.ExplainFull(err, "--lam-dir"); k.Preflight && lasting(err) {
 			err = carry.PreflightError{Cause: err}
 		}
-		return carry.Saved{}, errors.Join(err, c.pod.Abandon(context.WithoutCancel(ctx), k.Epoch))
+		return carry.Saved{}, errors.Join(err, c.session.Abandon(context.WithoutCancel(ctx), k.Epoch))
 	}
 	oldest := c.newest // two images are kept
 	if c.newest = k.Epoch; last {
@@ -359,20 +337,18 @@ func (c *carried) Checkpoint(ctx context.Context, images *image.JobDir, last boo
 		stay = append(stay, "old journals of files stay: "+err.Error())
 	}
 	return carry.Saved{
-		Notes: slices.Concat(stay, k.Notes, c.scratch.Warnings()), Epoch: k.Epoch, Stall: time.Duration(k.StallMS * float64(time.Millisecond)), Took: time.Since(begin), Bytes: k.Bytes, New: written,
+		Notes: slices.Concat(stay, k.Notes), Epoch: k.Epoch, Stall: time.Duration(k.StallMS * float64(time.Millisecond)), Took: time.Since(begin), Bytes: k.Bytes, New: written,
 		Rebuilt: k.Rebuilt,
 	}, nil
 }
 
-// beginFiles starts the journal of epoch e while the program is frozen, and lists what a restart from the
-// epoch will not restore.
-func (c *carried) beginFiles(ctx context.Context, e job.Epoch, writers []witness.Writer) ([]string, error) {
-	stay, err := c.files.Begin(ctx, e, c.newest, writers)
-	for _, path := range stay.Outside {
+// warnOutside names the directories of files that the program writes, and that have no journal.
+func (c *carried) warnOutside(paths []string) (notes []string) {
+	for _, path := range paths {
 		if !job.Within(path, []string{c.temp}) {
-			stay.Notes = append(stay.Notes, fmt.Sprintf("files in %s may not be rolled back if a run is killed, as no journal can be kept there", filepath.Dir(path)))
+			notes = append(notes, fmt.Sprintf("files in %s may not be rolled back if a run is killed, as no journal can be kept there", filepath.Dir(path)))
 		}
 	}
-	slices.Sort(stay.Notes)
-	return slices.Compact(stay.Notes), err
+	slices.Sort(notes)
+	return slices.Compact(notes)
 }

@@ -1,6 +1,7 @@
 package solo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -9,7 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/engine/checkpoint"
+	"github.com/lampause/lampause/engine"
+	"github.com/lampause/lampause/engine/callbacks"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/base/progress"
@@ -43,14 +45,15 @@ type Checkpoint struct {
 	Preflight  bool          `json:"-"` // a trial restore precedes the commit
 	Kill, Stop bool          `json:"-"` // what becomes of the processes then
 	Patience   time.Duration `json:"-"` // timeout for callbacks and critical sections; 0: no process is asked
-	Standing   func() error  `json:"-"` // called while they are frozen; may be nil
+	Captured   func() error  `json:"-"` // called when they are captured, and still frozen; may be nil
 
-	state   []byte // our own state, for the image
-	part    *participants
-	own     []string                    // as in pause.Config
-	checker *checkpoint.Checker         // of earlier checkpoints; may be nil
-	frozen  func(context.Context) error // called before they are captured; may be nil
-	written func(w *job.Written) error  // called before the image is committed; may be nil
+	own, durable []string                   // as in pause.Config
+	polled       job.PolledLimit            // likewise
+	batch        bool                       // it is that of a batch job
+	oldest       job.Epoch                  // as in engine.Session.CaptureSend
+	state        func() []byte              // our own state, for the image; may be nil
+	frozen       func() error               // called before they are captured; may be nil
+	written      func(w *job.Written) error // called before the image is committed; may be nil
 }
 
 // TakeCheckpoint stores one image. With Stop or Kill the processes stay frozen from the moment of the
@@ -66,11 +69,11 @@ func TakeCheckpoint(ctx context.Context, c *Checkpoint, files FileOptions, extra
 		}
 		err = errors.Join(err, way.Close())
 	}()
-	pod, err := NewPod(kernel.New(nil), c.PID, files.Files, extra, own...)
+	s, err := way.newSession(kernel.New(nil), c.PID, extra, own, c.Patience)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, pod.Close()) }()
+	defer func() { err = errors.Join(err, s.Close()) }()
 	d, err := OpenDir(c.Dir, true)
 	if err != nil {
 		return nil, err
@@ -79,12 +82,9 @@ func TakeCheckpoint(ctx context.Context, c *Checkpoint, files FileOptions, extra
 	if c.Epoch, err = d.Next(); err != nil {
 		return nil, err
 	}
-	c.own, extra.durable = own, way.Files.Dirs
-	c.Standing = func() (err error) {
-		c.state, c.Notes, err = way.begin(ctx, pod, imagePath(d.Path(), c.Epoch), own)
-		return err
-	}
-	if err := c.Take(ctx, pod, d, extra, o); err != nil {
+	way.images, way.own = d.Path(), own
+	c.own, c.durable, c.state = own, way.Files.Dirs, func() []byte { return way.state }
+	if err := c.Take(ctx, s, d, o); err != nil {
 		return nil, d.ExplainFull(err, "--out")
 	}
 	if err := way.Prune(); err != nil {
@@ -95,44 +95,40 @@ func TakeCheckpoint(ctx context.Context, c *Checkpoint, files FileOptions, extra
 
 // Take stores the image, waiting for transient obstacles to clear. Processes with callbacks are
 // prepared before any process is stopped.
-func (c *Checkpoint) Take(ctx context.Context, pod *pause.Pod, d *image.JobDir, extra Outsiders, o image.Options) (err error) {
-	if c.part, err = ask(ctx, c.PID, c.Patience); err != nil {
-		return explain(err)
-	}
-	var notes []string
+func (c *Checkpoint) Take(ctx context.Context, s *engine.Session, d *image.JobDir, o image.Options) error {
+	var failed []string // callbacks
 	defer func() {
-		c.Notes = slices.Concat(c.Notes, notes, c.part.end(ctx, err == nil && (c.Kill || c.Stop)))
+		s.Callbacks().Continue()
+		c.Notes = slices.Concat(c.Notes, failed, s.Callbacks().Await(ctx))
 	}()
-	for begin, first := time.Now(), c.Epoch; ; c.Epoch++ { // an abandoned checkpoint has used up its number
-		err := store(ctx, pod, d, c, extra, o)
-		if err == nil {
-			return nil
+	var begin time.Time
+	for first := c.Epoch; ; c.Epoch++ { // an abandoned checkpoint has used up its number
+		if c.Patience != 0 {
+			if err := s.Prepare(ctx); err != nil {
+				return explain(err)
+			}
 		}
-		err = explain(err)
-		if !checkpoint.Transient(err) || time.Since(begin) > passLimit && (c.Epoch > first || c.WriteMS == 0) { // writing may take longer than that
+		begin = cmp.Or(begin, time.Now())
+		err := explain(c.store(ctx, s, d, o))
+		if !engine.Transient(err) || time.Since(begin) > passLimit && (c.Epoch > first || c.WriteMS == 0) { // writing may take longer than that
 			return err
 		}
 		if !wait.Sleep(ctx, passSlice) {
 			return err
 		}
-		if c.part.told { // they have gone on since
-			notes = append(notes, c.part.end(ctx, false)...)
-			if c.part, err = ask(ctx, c.PID, c.Patience); err != nil {
-				return explain(err)
-			}
-		}
+		failed = append(failed, s.Callbacks().Await(ctx)...) // if the processes have gone on
 	}
 }
 
 // forgetful makes the connections of stopped processes that are about to be killed reset on close, so that they
 // leave nothing in the kernel: a restart needs their addresses. If that fails, the restart has to wait for them.
-func forgetful(ctx context.Context, pod *pause.Pod, pid int) {
+func forgetful(ctx context.Context, s *engine.Session, pid int) {
 	pids, err := procfs.Tree(pid)
 	if err != nil {
 		return
 	}
 	frozen := map[int]*ptrace.Frozen{}
-	for _, f := range pause.Frozen(pod) {
+	for _, f := range s.Frozen() {
 		frozen[f.PID] = f
 	}
 	var procs []socket.Process
@@ -153,108 +149,80 @@ const (
 )
 
 // store captures and writes the image. On an error the processes go on as before,
-// at the latest when the pod is closed.
-func store(ctx context.Context, pod *pause.Pod, d *image.JobDir, c *Checkpoint, extra Outsiders, o image.Options) error {
+// at the latest when the session is closed.
+func (c *Checkpoint) store(ctx context.Context, s *engine.Session, d *image.JobDir, o image.Options) error {
 	allotted := allottedTo(c.PID)
 	stall := time.Now()
-	if err := Capture(ctx, pod, c, extra); err != nil {
+	if err := c.Capture(ctx, s); err != nil {
 		return err
 	}
-	begin := time.Now()
-	o.Modest, o.Last, o.Memory = true, c.Kill, pause.Memory
-	if c.checker == nil {
-		c.checker = &checkpoint.Checker{}
-	}
-	if !c.urgent(extra) {
-		o.ReadBack = &c.checker.ReadBack
-	}
-	written, err := pod.Write(ctx, c.Epoch, d, o, pause.Extra{PMI: c.state, CPUs: allotted})
-	c.WriteMS, c.StallMS = msSince(begin), c.StallMS+extra.buffer.stoodMS()
-	ends := c.Kill || c.Stop
-	if err == nil && c.Held != "" && !ends {
-		err = c.end(ctx, pod)
-		c.part.goOn()
-		c.StallMS = msSince(stall)
-	}
-	if err == nil {
-		err = c.checkImage(ctx, pod, d, written, extra)
-	}
-	if err != nil {
-		return errors.Join(err, pod.Abandon(context.WithoutCancel(ctx), c.Epoch))
-	}
-	c.Notes = append(c.Notes, written.Stay.Notes...)
-	for _, o := range written.Outside {
-		c.Notes = append(c.Notes, socket.ResetWarning(strings.TrimSuffix(o.To.String(), ":0")))
-	}
-	if c.written != nil {
+	written, err := c.write(ctx, s, d, o, allotted)
+	if err == nil && c.written != nil {
 		err = c.written(written)
 	}
 	if err == nil {
 		err = markCommitted(d, c.Epoch, written)
 	}
-	if err == nil {
-		err = pod.Commit(ctx, c.Epoch)
+	if err != nil {
+		return errors.Join(err, s.Undo(context.WithoutCancel(ctx), c.Epoch))
 	}
-	if err == nil && c.Held != "" && ends {
-		err = c.end(ctx, pod)
+	if err = s.Commit(ctx, c.Epoch); err == nil && c.ends() {
+		err = c.end(ctx, s)
 		c.StallMS = msSince(stall)
 	}
 	return err
 }
 
-// end resumes, stops or kills processes that were held until now.
-func (c *Checkpoint) end(ctx context.Context, pod *pause.Pod) error {
-	resume := pod.Resume
-	switch {
-	case c.Kill:
-		forgetful(ctx, pod, c.PID)
-		pids, err := trees(c.PID)
-		return errors.Join(err, signalAll(pids, unix.SIGKILL))
-	case c.Stop:
-		resume = pod.ResumeStopped
+// ends reports whether the processes stay frozen from the capture on.
+func (c *Checkpoint) ends() bool { return c.Kill || c.Stop }
+
+// end stops or kills processes that were held until now.
+func (c *Checkpoint) end(ctx context.Context, s *engine.Session) error {
+	if !c.Kill {
+		return s.Suspend(ctx)
 	}
-	_, err := resume(ctx, c.Epoch, nil)
-	return err
+	defer s.Callbacks().Detach()
+	forgetful(ctx, s, c.PID)
+	pids, err := trees(c.PID)
+	return errors.Join(err, signalAll(pids, unix.SIGKILL))
 }
 
 // Capture carries out the stall, up to the point where the processes go on, or are
 // held until the image is written. On an error they go on as before.
-func Capture(ctx context.Context, pod *pause.Pod, c *Checkpoint, extra Outsiders) error {
+func (c *Checkpoint) Capture(ctx context.Context, s *engine.Session) error {
 	stall, cancel := progress.WithTimeout(ctx, opLimit)
 	defer cancel()
-	defer extra.buffer.endStall()
-	begin := time.Now()
-	if err := freezeAll(stall, pod, c.PID, extra, c.Epoch, c.Kill || c.Stop); err != nil {
+	begin, mode := time.Now(), engine.Continue
+	if c.ends() {
+		mode = engine.Hold
+	}
+	r, err := s.Freeze(stall, c.Epoch, mode)
+	if err != nil {
 		return err
 	}
 	c.FreezeMS = msSince(begin)
-	var err error
 	if c.frozen != nil {
-		err = c.frozen(stall)
+		err = c.frozen()
 	}
 	if err == nil {
-		_, err = pod.CaptureSend(stall, c.Epoch)
-	}
-	var r *pause.Report
-	if err == nil {
-		r, err = pod.CaptureRecv(stall, c.Epoch)
-	}
-	if err == nil && c.Standing != nil {
-		err = c.Standing()
+		_, err = s.CaptureSend(stall, c.oldest)
 	}
 	if err == nil {
-		c.CopyMS, c.Bytes, c.Held = r.TimesMS["copy"], r.Bytes, ""
-		if r.Held && (extra.buffer == nil || c.Kill || c.Stop) {
-			c.Held = r.Backing
-		} else {
-			_, err = pod.Resume(stall, c.Epoch, nil)
-			c.part.goOn()
-		}
+		r, err = s.CaptureRecv(stall)
+	}
+	if err == nil && c.Captured != nil {
+		err = c.Captured()
+	}
+	if err == nil && !c.ends() {
+		_, err = s.Resume(stall, nil)
 	}
 	if err != nil {
-		return errors.Join(err, pod.Abandon(context.WithoutCancel(ctx), c.Epoch))
+		return errors.Join(err, s.Undo(context.WithoutCancel(ctx), c.Epoch))
 	}
-	c.StallMS = msSince(begin)
+	c.StallMS, c.CopyMS, c.Bytes, c.Held = msSince(begin), r.TimesMS["copy"], r.Bytes, ""
+	if r.Held {
+		c.Held = r.Backing
+	}
 	return nil
 }
 
@@ -264,13 +232,15 @@ func markCommitted(d *image.JobDir, epoch job.Epoch, w *job.Written) error {
 	return d.MarkCommitted(image.Commit{Job: theJob, Epoch: epoch, SetDigest: image.SetDigest(pods), Pods: pods, Record: []byte("{}")})
 }
 
-// msSince is for reports: milliseconds with microseconds.
-func msSince(t time.Time) float64 { return float64(time.Since(t).Microseconds()) / 1000 }
+// ms is for reports: milliseconds with microseconds.
+func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
+
+func msSince(t time.Time) float64 { return ms(time.Since(t)) }
 
 // obstacles is a refusal whose message lists every obstacle.
 type obstacles struct {
 	text    string
-	refusal *pause.Refusal
+	refusal error
 }
 
 // Error lists all of them.
@@ -281,15 +251,15 @@ func (o *obstacles) Unwrap() error { return o.refusal }
 
 // explain lists all obstacles of a refusal, one per line.
 func explain(err error) error {
-	var r *pause.Refusal
-	if !errors.As(err, &r) {
+	var lines []string
+	if r, ok := errors.AsType[*pause.Refusal](err); ok {
+		lines = r.Obstacles
+	} else if r, ok := errors.AsType[*callbacks.Refusal](err); ok {
+		lines = r.Lines
+	} else {
 		return err
 	}
-	text := "there are obstacles:"
-	for _, o := range r.Obstacles {
-		text += "\n  " + o
-	}
-	return &apierror.Exit{Code: job.ExitInternal, Err: &obstacles{text, r}}
+	return &apierror.Exit{Code: job.ExitInternal, Err: &obstacles{"there are obstacles:\n  " + strings.Join(lines, "\n  "), err}}
 }
 
 // Obstacles is what `check -o json` prints.
@@ -301,14 +271,19 @@ type Obstacles struct {
 
 // Check names every obstacle to a checkpoint of process pid.
 func Check(ctx context.Context, pid int, extra Outsiders) (_ *Obstacles, err error) {
-	pod, err := NewPod(kernel.New(nil), pid, "", extra)
+	way, err := filesOf(pid, FileOptions{})
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, pod.Close()) }()
+	defer func() { err = errors.Join(err, way.Close()) }()
+	s, err := way.newSession(kernel.New(nil), pid, extra, nil, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
 	ctx, cancel := progress.WithTimeout(ctx, opLimit)
 	defer cancel()
-	r, err := pod.Preflight(ctx)
+	r, err := s.Preflight(ctx)
 	var refusal *pause.Refusal
 	if errors.As(err, &refusal) {
 		r, err = &pause.Report{Obstacles: refusal.Obstacles}, nil

@@ -1,43 +1,21 @@
 package solo
 
 import (
-	"context"
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/api/apierror"
-	"github.com/lampause/lampause/internal/files/fileid"
-	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/pause"
-	"github.com/lampause/lampause/process/scratch"
 )
 
-// Outsiders are the files of a program that come from outside, besides pipes and terminals on its
+// Outsiders are the descriptors of a program's first process that come from outside, besides pipes and terminals on its
 // standard streams.
-type Outsiders struct {
-	nums  []int            // descriptors of its first process
-	given []pause.External // files, whoever has them open
-	root  string           // the file tree that a restart gives it; "" is ours
-
-	// unattended sets Servers and Whole of pause.Config, as in a cluster. A refusal would cost a batch job its
-	// work, whereas the user of `lam proc` can name the descriptor or bring the file along.
-	unattended bool
-	durable    []string         // as in pause.Config
-	scratch    *scratch.Tracker // as in pause.Config
-	journal    journal.Config   // of an unattended program
-	polled     job.PolledLimit  // as in pause.Config
-
-	identities func() (*fileid.Table, error)              // as in pause.Config
-	pids       func(context.Context) (procfs.PIDs, error) // likewise
-	buffer     *buffer                                    // of a batch job; nil: images are written from forks
-}
+type Outsiders struct{ nums []int }
 
 // extraName returns the name in an image of the external descriptor num.
 func extraName(num int) string { return "fd:" + strconv.Itoa(num) }
@@ -56,8 +34,7 @@ func ParseOutsiders(words []string) (out Outsiders, err error) {
 }
 
 // of finds the files of pid that are declared to come from outside.
-func (o Outsiders) of(pid int) ([]pause.External, error) {
-	out := slices.Clone(o.given)
+func (o Outsiders) of(pid int) (out []pause.External, _ error) {
 	for _, num := range o.nums {
 		path := "/proc/" + strconv.Itoa(pid) + "/fd/" + strconv.Itoa(num)
 		link, err := os.Readlink(path)

@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/engine/checkpoint"
 	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/engine/undo"
@@ -24,7 +23,6 @@ import (
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/mpi/rankenv"
-	"github.com/lampause/lampause/pause"
 )
 
 // watch starts the witness of file changes, from the first process in n on. The program also runs
@@ -63,16 +61,21 @@ type FileOptions struct {
 	Scope journal.Config // only Exempt and AsideLimit, in addition to those of the program
 }
 
-// procFiles are the files of a program, as one command of `lam proc` sees them.
+// procFiles are the files of a program, as one command of `lam proc` sees them. They are its engine.Journal.
 type procFiles struct {
 	*undo.Detached
 	program covered
 	init    int            // our pid of the init above a running program
+	witness undo.Witness   // in that init; nil if lam has not started the program
 	policy  job.FilePolicy // what the user wants
 	choice  job.OnConflict // of a restart
 	notes   []job.Note     // of the rollback
 
-	unrecorded bool // begin found no journal, or aim did not find that of the image
+	images string   // the directory of a checkpoint
+	own    []string // as in pause.Config
+	state  []byte   // from Begin, for the image
+
+	unrecorded bool // Begin found no journal, or aim did not find that of the image
 }
 
 // filesOf finds the files of the program that runs as process pid.
@@ -82,7 +85,11 @@ func filesOf(pid int, o FileOptions) (*procFiles, error) {
 		return nil, err
 	}
 	d, err := undo.Find(undo.WithScope(c.Files, o.Scope), fmt.Sprintf("/proc/%d/root/proc", init))
-	return &procFiles{Detached: d, program: c, init: init, policy: job.FilePolicy(o.Files)}, err
+	f := &procFiles{Detached: d, program: c, init: init, policy: job.FilePolicy(o.Files)}
+	if c.Root != 0 {
+		f.witness = c.Relay.Files
+	}
+	return f, err
 }
 
 // filesAgain finds the files of a program that is restarted from an image in the directory images.
@@ -120,19 +127,15 @@ func recreated(m *image.Manifest, own []string) (missing []string) {
 	return missing
 }
 
-// begin starts the journal for the image at path, while the processes of pod are frozen. state is to be
-// stored in that image.
-func (f *procFiles) begin(ctx context.Context, pod *pause.Pod, path string, own []string) (state []byte, notes []string, err error) {
-	c := covered{Files: f.Files, Why: f.program.Why, Own: own}
+// Begin starts the journal for the image of epoch e. The journal has numbers of its own, and keeps all epochs whose
+// images exist.
+func (f *procFiles) Begin(ctx context.Context, e, _ job.Epoch, writers []witness.Writer) (stay job.Stay, err error) {
+	c := covered{Files: f.Files, Why: f.program.Why, Own: f.own}
 	if c.Findings, err = f.program.Log.read(); err != nil {
-		return nil, nil, err
+		return stay, err
 	}
-	var stay job.Stay
 	if f.policy == job.FilesUndo && len(c.Files.Dirs) > 0 {
-		var writers []witness.Writer
-		if writers, err = checkpoint.Writers(pod.Writers()); err == nil {
-			c.Epoch, stay, err = f.BeginFor(ctx, path, writers)
-		}
+		c.Epoch, stay, err = f.BeginFor(ctx, imagePath(f.images, e), writers)
 		c.Unrecorded = c.Epoch == 0
 		f.unrecorded = c.Unrecorded
 	}
@@ -140,10 +143,13 @@ func (f *procFiles) begin(ctx context.Context, pod *pause.Pod, path string, own 
 		stay.Notes = append(stay.Notes, c.Why)
 	}
 	if err == nil && len(c.Files.Dirs)+len(c.Findings) > 0 {
-		state, err = json.Marshal(c)
+		f.state, err = json.Marshal(c)
 	}
-	return state, stay.Notes, err
+	return stay, err
 }
+
+// StopWritesAgain does nothing: a journal that commands open by themselves keeps whole files.
+func (*procFiles) StopWritesAgain(context.Context, undo.Frozen) error { return nil }
 
 // aim prepares the rollback of the files to an image, given the state stored in it. exact is as in undo.Target.
 func (f *procFiles) aim(stored covered, on job.OnConflict, exact bool) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/internal/files/fileid"
+	"github.com/lampause/lampause/job"
 )
 
 // tableFile leads to the table of file identities that is in force for a program under `lam proc`. Rollbacks and
@@ -37,13 +38,15 @@ func (t tableFile) store(table *fileid.Table) error {
 }
 
 // restoreIdentities is undo.Identities.Restore for a command of `lam proc`.
-func (f *procFiles) restoreIdentities(ctx context.Context, ask undo.Witness, pod undo.Frozen, to undo.Return) (err error) {
-	s := undo.Identities{Files: f.Files, Witness: ask}
+func (f *procFiles) restoreIdentities(ctx context.Context, pod undo.Frozen, to undo.Return) (notes []job.Note, err error) {
+	if f.witness == nil {
+		return nil, nil
+	}
+	s := undo.Identities{Files: f.Files, Witness: f.witness}
 	if s.Shown, err = f.program.Table.load(); err != nil {
-		return err
+		return nil, err
 	}
 	to.Epoch = f.Target()
-	notes, err := s.Restore(ctx, pod, to)
-	f.notes = append(f.notes, notes...)
-	return errors.Join(err, f.program.Table.store(s.Shown))
+	notes, err = s.Restore(ctx, pod, to)
+	return notes, errors.Join(err, f.program.Table.store(s.Shown))
 }

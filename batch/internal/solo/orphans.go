@@ -1,7 +1,6 @@
 package solo
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,38 +11,16 @@ import (
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/pause"
 )
 
-// setRanks tells the pod what belongs to process pid; extra are its descriptors that come from outside,
-// besides standard input and output.
-func setRanks(pod *pause.Pod, pid int, extra Outsiders) ([]pause.Rank, error) {
-	// Without permission to list its descriptors, nothing else would be permitted either.
+// checkAccess refuses a process whose descriptors cannot be listed: nothing else would be permitted either.
+func checkAccess(pid int) error {
 	if _, err := procfs.FDs(pid); errors.Is(err, fs.ErrNotExist) {
-		return nil, &apierror.Exit{Code: job.ExitUsage, Err: fmt.Errorf("process %d: %w", pid, unix.ESRCH)}
+		return &apierror.Exit{Code: job.ExitUsage, Err: fmt.Errorf("process %d: %w", pid, unix.ESRCH)}
 	} else if err != nil {
-		return nil, &apierror.Exit{Code: job.ExitPermission, Err: fmt.Errorf("%w (it is another user's, or not dumpable)", err)}
+		return &apierror.Exit{Code: job.ExitPermission, Err: fmt.Errorf("%w (it is another user's, or not dumpable)", err)}
 	}
-	externals, err := extra.of(pid)
-	if err != nil {
-		return nil, err
-	}
-	ranks := []pause.Rank{{Rank: 0, PID: pid}}
-	pod.SetRanks(ranks, externals)
-	return ranks, nil
-}
-
-// freezeAll begins a checkpoint; with hold the processes stay frozen until it is written.
-func freezeAll(ctx context.Context, pod *pause.Pod, pid int, extra Outsiders, epoch job.Epoch, hold bool) error {
-	freeze := pod.Freeze
-	if hold {
-		freeze = pod.FreezeHeld
-	}
-	_, err := setRanks(pod, pid, extra)
-	if err == nil {
-		_, err = freeze(ctx, epoch)
-	}
-	return err
+	return nil
 }
 
 // orphansOf returns the other children of pid's parent when that is the init

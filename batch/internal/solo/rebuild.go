@@ -4,12 +4,11 @@ import (
 	"context"
 	"errors"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/engine/restart"
 	"github.com/lampause/lampause/engine/sandbox"
-	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel"
@@ -66,7 +65,7 @@ func newRebuilder(sys *kernel.Sys, n *sandbox.Sandbox, img *image.Reader, cfg mi
 }
 
 // Rebuild restores the image with a seed in n. cfg says what becomes of files and their locks.
-func Rebuild(ctx context.Context, sys *kernel.Sys, n *sandbox.Sandbox, img *image.Reader, cfg migrate.Config, extra *Extras) (*Rebuilt, error) {
+func Rebuild(ctx context.Context, sys *kernel.Sys, n *sandbox.Sandbox, img *image.Reader, cfg migrate.Config, extra *Extras) (*restart.Pod, error) {
 	b, err := newRebuilder(sys, n, img, cfg, extra)
 	if err != nil {
 		return nil, err
@@ -76,7 +75,7 @@ func Rebuild(ctx context.Context, sys *kernel.Sys, n *sandbox.Sandbox, img *imag
 
 // rebuildWith is Rebuild for processes whose files are restored, too. A damaged image must not cost the
 // files their newest state, so they come after all of it is read.
-func rebuildWith(ctx context.Context, n *sandbox.Sandbox, img *image.Reader, way *procFiles, extra *Extras) (*Rebuilt, error) {
+func rebuildWith(ctx context.Context, n *sandbox.Sandbox, img *image.Reader, way *procFiles, extra *Extras) (*restart.Pod, error) {
 	how := migrate.Config{Files: way.policy, Undone: way.Undone, Guard: way.Guard, OnConflict: way.choice, Exempt: way.Files.Exempt, Verified: true}
 	how.Logs = []int{extra.standard(1), extra.standard(2)}
 	b, err := newRebuilder(kernel.New(nil), n, img, how, extra)
@@ -84,22 +83,12 @@ func rebuildWith(ctx context.Context, n *sandbox.Sandbox, img *image.Reader, way
 		return nil, err
 	}
 	covered := func(path string) bool { return job.Within(path, way.Files.Dirs) }
-	built, err := b.buildAround(ctx, covered, func() error {
+	return b.buildAround(ctx, covered, func() error {
 		if err := way.CheckInputs(ctx, img.Manifest(), way.policy, way.choice); err != nil {
 			return err
 		}
 		return way.rollBack(ctx)
 	})
-	if err == nil {
-		way.notes = append(way.notes, built.Notes()...)
-		pod := undo.Frozen{Init: n.PID(), Processes: built.Processes.Frozen()}
-		err = way.restoreIdentities(ctx, n.Files, pod, undo.Return{Record: img.Manifest().Identities, Rebuilt: true})
-		findings := slices.Concat(way.program.Findings, job.Findings(way.policy, way.notes))
-		if err = errors.Join(err, way.restored(ctx), way.program.Log.add(findings)); err != nil {
-			err = errors.Join(err, built.Close())
-		}
-	}
-	return built, err
 }
 
 // limit bounds one attempt.
@@ -107,15 +96,15 @@ func (b *rebuilder) limit(ctx context.Context) (context.Context, context.CancelF
 	return progress.WithTimeout(ctx, opLimit+b.cfg.AwaitLocks+socket.PortLimit)
 }
 
-func (b *rebuilder) connect(ctx context.Context, r *Rebuilt) error {
+func (b *rebuilder) connect(ctx context.Context, r *restart.Pod) error {
 	return r.Connect(ctx, socket.NewTree(b.cfg.Sys, logTo()), b.img.Manifest(), 0)
 }
 
 // build makes the processes, once their files are as they were.
-func (b *rebuilder) build(ctx context.Context) (*Rebuilt, error) {
+func (b *rebuilder) build(ctx context.Context) (*restart.Pod, error) {
 	ctx, cancel := b.limit(ctx)
 	defer cancel()
-	r := &Rebuilt{}
+	r := &restart.Pod{}
 	err := b.connect(ctx, r)
 	if err == nil {
 		err = r.Build(ctx, b.in, b.img, b.cfg)
@@ -132,7 +121,7 @@ const aheadMost = 2 * time.Second
 
 // buildAround makes the processes, and calls restoreFiles when the whole image has been checked. Where they can be
 // built ahead of their files, loading their memory is that check, and the image is read once.
-func (b *rebuilder) buildAround(ctx context.Context, covered func(path string) bool, restoreFiles func() error) (*Rebuilt, error) {
+func (b *rebuilder) buildAround(ctx context.Context, covered func(path string) bool, restoreFiles func() error) (*restart.Pod, error) {
 	var tried bool
 	var failed error // of check or restoreFiles, which a second attempt does not cure
 	files := func(check func(context.Context, int) error) error {
@@ -144,7 +133,7 @@ func (b *rebuilder) buildAround(ctx context.Context, covered func(path string) b
 		return failed
 	}
 	b.img.ReadOnce()
-	r, cfg := &Rebuilt{}, b.cfg
+	r, cfg := &restart.Pod{}, b.cfg
 	attempt, cancel := b.limit(ctx)
 	defer cancel()
 	cfg.Ahead = &migrate.Ahead{Covered: covered, Await: func(attempt context.Context) error {

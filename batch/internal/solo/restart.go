@@ -4,19 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os/signal"
 	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine"
 	"github.com/lampause/lampause/engine/restart"
+	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/base/progress"
+	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
-	"github.com/lampause/lampause/process/wishes"
 )
 
 // Restart is what `restart -o json` prints, on stderr unless --detach. Times
@@ -85,20 +86,24 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 	if err != nil {
 		return err
 	}
+	s, err := way.adopt(ctx, n, built, m)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
 	if none != nil {
 		way.notes = append(way.notes, job.Note{Kind: job.NoteInfo, Text: c.unseen(none)})
 	}
-	defer func() { err = errors.Join(err, built.Close()) }()
-	r := &Restart{PID: built.PIDs()[root], Epoch: m.Epoch, Bytes: built.Processes.Bytes, Notes: job.Texts(way.notes), TimesMS: built.TimesMS()}
+	r := &Restart{PID: built.Processes.PIDs()[root], Epoch: m.Epoch, Bytes: built.Processes.Bytes, Notes: job.Texts(way.notes), TimesMS: built.TimesMS()}
 	if o.Built != nil {
 		o.Built()
 	}
 	back, resized := terminal(m)
 	defer back()
-	front := foregroundOf(m, built.PIDs(), root)
+	front := foregroundOf(m, built.Processes.PIDs(), root)
 	defer foreground(front)() // before any process can read from the terminal
 	warnUnrecorded(clearKilled(imagesOf(img)))
-	late, err := built.Release(ctx)
+	late, err := Release(ctx, s)
 	if err = errors.Join(closeImage(), err); err != nil {
 		return err
 	}
@@ -113,25 +118,31 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 	return c.ended(attend(ctx, n, root, r.PID, signals))
 }
 
-// Rebuilt are the processes with their connections, all of them still frozen.
-type Rebuilt struct{ restart.Pod }
-
-// PIDs maps the pids of the image to those that the caller sees.
-func (r *Rebuilt) PIDs() map[int]int { return r.Processes.PIDs() }
-
-// Release resumes connections and processes, and returns when the callbacks have run. notes lists their
-// failures, for the user.
-func (r *Rebuilt) Release(ctx context.Context) (notes []string, err error) {
-	limit, cancel := progress.WithTimeout(ctx, opLimit)
-	defer cancel()
-	part, err := tellRestored(limit, slices.Collect(maps.Values(r.PIDs())), wishes.Restarted)
+// adopt returns the session of the processes that were built from m in n, which are still frozen.
+func (f *procFiles) adopt(ctx context.Context, n *sandbox.Sandbox, built *restart.Pod, m *image.Manifest) (*engine.Session, error) {
+	f.init, f.witness = n.PID(), n.Files
+	s, err := f.newSession(kernel.New(nil), built.Processes.PIDs()[m.Ranks[0]], Outsiders{}, nil, 0)
 	if err != nil {
+		return nil, errors.Join(err, built.Close())
+	}
+	notes, err := s.Restore(ctx, built, m)
+	f.notes = append(f.notes, notes...)
+	findings := slices.Concat(f.program.Findings, job.Findings(f.policy, f.notes))
+	if err = errors.Join(err, f.restored(ctx), f.program.Log.add(findings)); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+// Release lets restored processes go on, and returns when their callbacks have run. failed lists those that have
+// failed, for the user.
+func Release(ctx context.Context, s *engine.Session) (failed []string, err error) {
+	ctx, cancel := progress.WithTimeout(ctx, opLimit)
+	defer cancel()
+	if _, err := s.Release(ctx, false); err != nil {
 		return nil, err
 	}
-	if err := r.Pod.Release(limit, false); err != nil {
-		return nil, errors.Join(err, part.Close())
-	}
-	return part.end(limit, false), nil
+	return s.Callbacks().Await(ctx), nil
 }
 
 // outside gives our own standard streams to the processes, and the files that the user has named.

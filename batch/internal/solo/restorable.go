@@ -5,45 +5,54 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/engine/checkpoint"
+	"github.com/lampause/lampause/engine"
 	"github.com/lampause/lampause/engine/trial"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
+	"github.com/lampause/lampause/process/socket"
 )
 
-// checkImage refuses the image that was just written if a restart would. A refused image is removed, so
-// that the previous one is the newest again.
-func (c *Checkpoint) checkImage(ctx context.Context, pod *pause.Pod, d *image.JobDir, w *job.Written, extra Outsiders) error {
-	var notes []string
-	err := c.checker.Check(ctx, checkpoint.Candidate{
-		Writer: pod, Images: d, Epoch: c.Epoch, Urgent: c.urgent(extra),
-		Accept: func(r *image.Reader) error {
-			notes = nodeBound(r.Manifest(), c.own, extra.durable)
-			_, err := coveredBy(r.Manifest().PMI)
-			return errors.Join(err, r.BelongsTo(os.Geteuid()))
-		},
-	})
-	if err == nil && c.Preflight {
-		err = trial.Run(ctx, trial.Request{Command: []string{"proc", trial.Command}, Image: w.Dir, Own: c.own, Polled: extra.polled})
-		if c.Rebuilt = err == nil; errors.Is(err, trial.ErrSkipped) {
-			notes, err = append(notes, err.Error()), nil
-		}
+// write stores the image, unless a restart would refuse it. A refused image is removed, so that the previous one is the
+// newest again.
+func (c *Checkpoint) write(ctx context.Context, s *engine.Session, d *image.JobDir, o image.Options, allotted []int) (*job.Written, error) {
+	var missing []string
+	o.Last = c.Kill
+	img := engine.Image{Dir: d, Options: o, Extra: pause.Extra{CPUs: allotted}, Urgent: c.Kill && c.batch}
+	img.Accept = func(r *image.Reader) error {
+		missing = nodeBound(r.Manifest(), c.own, c.durable)
+		_, err := coveredBy(r.Manifest().PMI)
+		return errors.Join(err, r.BelongsTo(os.Geteuid()))
 	}
-	if err != nil {
-		return errors.Join(err, d.Remove(c.Epoch))
+	if c.state != nil {
+		img.Extra.PMI = c.state()
 	}
-	c.Notes = append(c.Notes, notes...)
-	return nil
+	if c.Preflight {
+		img.Trial = &trial.Request{Command: []string{"proc", trial.Command}, Own: c.own, Polled: c.polled}
+	}
+	begin := time.Now()
+	w, err := s.Write(ctx, img)
+	c.StallMS += ms(s.Stood())
+	if w == nil {
+		c.WriteMS = msSince(begin)
+		return nil, err
+	}
+	if c.WriteMS = ms(w.Took); err != nil {
+		return nil, errors.Join(err, d.Remove(c.Epoch))
+	}
+	c.Rebuilt, c.Notes = w.Tried, slices.Concat(c.Notes, w.Stay.Notes, missing)
+	for _, o := range w.Outside {
+		c.Notes = append(c.Notes, socket.ResetWarning(strings.TrimSuffix(o.To.String(), ":0")))
+	}
+	return &w.Written, nil
 }
-
-// urgent reports whether the checkpoint races the end of its batch job.
-func (c *Checkpoint) urgent(extra Outsiders) bool { return c.Kill && extra.unattended }
 
 // nodeBound warns of files in temporary directories that a restart needs and that the image lacks.
 func nodeBound(m *image.Manifest, own, durable []string) []string {
@@ -67,5 +76,5 @@ func nodeBound(m *image.Manifest, own, durable []string) []string {
 // lasting reports whether the next checkpoint would fail like the one that returned err. It would not if a
 // process has merely ended meanwhile.
 func lasting(err error) bool {
-	return !checkpoint.Transient(err) && !errors.Is(err, unix.ESRCH) && !errors.Is(err, kernel.ErrGone) && !errors.Is(err, os.ErrNotExist)
+	return !engine.Transient(err) && !errors.Is(err, unix.ESRCH) && !errors.Is(err, kernel.ErrGone) && !errors.Is(err, os.ErrNotExist)
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine"
 	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/base/meter"
@@ -18,7 +19,6 @@ import (
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/pause"
-	"github.com/lampause/lampause/process/wishes"
 )
 
 // Rollback is what `rollback -o json` prints. Times are in milliseconds.
@@ -61,12 +61,12 @@ func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra
 	way.aim(state, job.ConflictLeave, false)
 	ctx, task := meter.Begin(ctx, meter.Load, img.MemoryBytes())
 	defer task.End(&err)
-	pod, err := podOf(ctx, pid, img, way, extra)
+	s, err := adoptImage(ctx, pid, img, way, extra)
 	if err != nil {
 		return nil, errors.Join(err, img.Close())
 	}
-	defer func() { err = errors.Join(err, pod.Close()) }()
-	if err := pause.VerifyAdopted(ctx, pod); err != nil {
+	defer func() { err = errors.Join(err, s.Close()) }()
+	if err := pause.VerifyAdopted(ctx, s.Pod); err != nil {
 		return nil, err
 	}
 	limit := opLimit
@@ -76,7 +76,7 @@ func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra
 	ctx, cancel := progress.WithTimeout(ctx, limit)
 	defer cancel()
 	begin := time.Now()
-	if _, err := pod.Stop(ctx); err != nil {
+	if _, err := s.Stop(ctx); err != nil {
 		return nil, err
 	}
 	if way.Plays() { // a refusal in the middle of the rollback would end the program
@@ -85,70 +85,50 @@ func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra
 		}
 	}
 	epoch := img.Manifest().Epoch
-	r, err := pod.Rollback(ctx, epoch, uint64(time.Now().UnixNano())) //nolint:gosec // any number that was not used
+	r, err := s.Rollback(ctx, epoch, uint64(time.Now().UnixNano())) //nolint:gosec // any number that was not used
 	var refusal *pause.Refusal
 	if errors.As(err, &refusal) { // nothing was touched: they run on when the pod is closed
 		return nil, explain(err)
 	}
-	if err == nil && way.program.Root != 0 { // else lam has not started it, and it has no init of ours
-		err = way.restoreIdentities(ctx, way.program.Relay.Files, undo.Frozen{Init: way.init, Processes: pause.Frozen(pod)}, undo.Return{Record: r.Identities})
-	}
 	var findings []job.Note
 	if err == nil {
-		way.notes = slices.Concat(way.notes, r.Notes, pod.EditedInputs(ctx, files.Scope.Exempt))
+		way.notes = append(way.notes, r.Notes...)
 		findings = job.Findings(way.policy, way.notes)
 		err = errors.Join(way.restored(ctx), way.program.Log.add(findings))
 	}
-	var part *participants
 	if err == nil {
-		part, err = release(ctx, pod, pid)
+		_, err = s.Release(ctx, false)
 	}
 	if err != nil { // it is partly rolled back and must not run on
 		return nil, errors.Join(fmt.Errorf("process %d is lost; restart it from the image: %w", pid, err), killTree(pid))
 	}
 	took := msSince(begin)
-	return &Rollback{PID: pid, Epoch: epoch, RollbackMS: took, RestoredBytes: r.Bytes, Notes: slices.Concat(job.Texts(way.notes), part.end(ctx, false)), findings: findings}, nil
-}
-
-// release tells the program of process pid that it was rolled back, and lets it go on.
-func release(ctx context.Context, pod *pause.Pod, pid int) (*participants, error) {
-	pids, err := trees(pid)
-	if err != nil {
-		return nil, err
-	}
-	part, err := tellRestored(ctx, pids, wishes.RolledBack)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := pod.Release(ctx); err != nil {
-		return nil, errors.Join(err, part.Close())
-	}
-	return part, nil
+	return &Rollback{PID: pid, Epoch: epoch, RollbackMS: took, RestoredBytes: r.Bytes, Notes: slices.Concat(job.Texts(way.notes), s.Callbacks().Await(ctx)), findings: findings}, nil
 }
 
 // filesLimit is opLimit for the start of the witness, and for a rollback that copies the contents of files.
 const filesLimit = 10 * opLimit
 
-// podOf returns the pod of process pid, ready to go back to an image, which the pod then owns.
-func podOf(ctx context.Context, pid int, img *image.Reader, way *procFiles, extra Outsiders) (*pause.Pod, error) {
-	pod, err := newPodWith(kernel.New(nil), pid, string(way.policy), extra, way)
+// adoptImage returns the session of process pid, ready to go back to an image, which it then owns.
+func adoptImage(ctx context.Context, pid int, img *image.Reader, way *procFiles, extra Outsiders) (*engine.Session, error) {
+	s, err := way.newSession(kernel.New(nil), pid, extra, nil, 0)
 	if err != nil {
 		return nil, err
 	}
 	// Preflight makes the pod discover all processes. Obstacles in their current descriptors do not
 	// matter: the rollback closes those.
-	r, err := pod.Preflight(ctx)
+	r, err := s.Preflight(ctx)
 	if err == nil && len(r.Unfit) > 0 {
 		err = explain(&pause.Refusal{Obstacles: r.Unfit})
 	}
 	if err == nil {
 		moveThreads(img.Manifest(), allottedTo(pid))
-		if err = pod.Adopt(ctx, img, nil); err != nil {
+		if err = s.Pod.Adopt(ctx, img, nil); err != nil {
 			err = fmt.Errorf("process %d: %w (only the processes that the image was made of go back in place, and none of them may have ended; lam proc restart rebuilds them)", pid, err)
 		}
 	}
 	if err != nil {
-		return nil, errors.Join(err, pod.Close())
+		return nil, errors.Join(err, s.Close())
 	}
-	return pod, nil
+	return s, nil
 }

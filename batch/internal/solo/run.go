@@ -22,6 +22,7 @@ import (
 	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/kernel"
+	"github.com/lampause/lampause/internal/kernel/devices"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -160,7 +161,9 @@ func TakeSignals() chan os.Signal {
 func attend(ctx context.Context, n *sandbox.Sandbox, inner, pid int, signals <-chan os.Signal) (unix.WaitStatus, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer watchGPUs(ctx, n.PID())()
+	defer runBeside(func(ctx context.Context) {
+		devices.WatchGPUs(ctx, func() (map[int]string, error) { return nameProcesses(pid) }, warn)
+	})()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

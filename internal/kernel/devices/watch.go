@@ -19,22 +19,24 @@ const (
 	heldLooks = 3
 )
 
-// AwaitGPU returns a warning as soon as a process keeps a GPU open, or "" when ctx ends. On a machine without a
-// GPU it returns "" at once. processes returns whose each process is, such as "rank 3", by pid.
-func AwaitGPU(ctx context.Context, processes func() map[int]string) string {
+// WatchGPUs warns once, as soon as a process keeps a GPU open, and returns then or when ctx ends. On a machine without a
+// GPU it returns at once. processes returns whose each process is, such as "rank 3", by pid.
+func WatchGPUs(ctx context.Context, processes func() (map[int]string, error), warn func(text string)) {
 	if !hasGPU() {
-		return ""
+		return
 	}
 	var seen sightings
 	for pause := lookEvery; ; {
 		select {
 		case <-ctx.Done():
-			return ""
+			return
 		case <-time.After(pause):
 		}
 		begin := time.Now()
-		if text := seen.look(processes()); text != "" {
-			return text
+		whose, _ := processes() // none: they have ended
+		if text := seen.look(whose); text != "" {
+			warn(text)
+			return
 		}
 		pause = min(max(lookEvery, lookShare*time.Since(begin)), 10*lookEvery)
 	}

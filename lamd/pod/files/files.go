@@ -17,7 +17,6 @@ import (
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
-	"github.com/lampause/lampause/process"
 )
 
 // Config is what Files need. All fields are required.
@@ -39,7 +38,7 @@ type Config struct {
 }
 
 // Files are the files that are rolled back with a job. The methods are called one at a time, except
-// Final; Undone and those of overrun.go may be called at any time.
+// Final; those of overrun.go may be called at any time.
 type Files struct {
 	cfg    Config
 	driver undo.Driver
@@ -66,24 +65,8 @@ func New(cfg Config) *Files {
 	return f
 }
 
-// Begin preserves the current state of the files as that of epoch e. The ranks of all pods are
-// frozen. The job returns to no epoch before oldest. stay lists the files that a recovery to e
-// leaves unchanged. Without a witness that is all files; stay then says so, and it is no error.
-//
-// Expected errors: one that names what keeps the job from being protected now.
-func (f *Files) Begin(ctx context.Context, e, oldest job.Epoch, writers []witness.Writer) (stay job.Stay, err error) {
-	return f.driver.Begin(ctx, e, oldest, writers)
-}
-
-// StopWrites precedes Begin and the capture of the ranks: see undo.Driver.StopWrites.
-func (f *Files) StopWrites(ctx context.Context, pod undo.Frozen, writers []witness.Writer) error {
-	return f.driver.StopWrites(ctx, pod, writers)
-}
-
-// StopWritesAgain precedes the release of rebuilt ranks: see undo.Driver.StopWritesAgain.
-func (f *Files) StopWritesAgain(ctx context.Context, pod undo.Frozen) error {
-	return f.driver.StopWritesAgain(ctx, pod)
-}
+// Driver returns the journal, for the steps of an engine.Session.
+func (f *Files) Driver() *undo.Driver { return &f.driver }
 
 const (
 	// dropMax bounds how long a checkpoint waits for the removal of obsolete journals.
@@ -211,12 +194,6 @@ func (f *Files) Playing() bool { return f.playing.Load() }
 
 // Wrote reports whether a recovery has found that ranks write files which go back with the job.
 func (f *Files) Wrote() bool { return f.driver.Wrote() }
-
-// Undone reports whether the file at path is as at the epoch that the pod returns to.
-func (f *Files) Undone(path string) bool { return f.driver.Undone(path) }
-
-// Guard protects the files that the engine rolls back itself.
-func (f *Files) Guard() process.Guard { return f.driver.Guard() }
 
 // WatchLosses reports the losses of the journal, at most until ctx ends. It may run beside the other methods.
 func (f *Files) WatchLosses(ctx context.Context, report func(job.JournalLoss)) {

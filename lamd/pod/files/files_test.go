@@ -87,7 +87,7 @@ func TestOrders(t *testing.T) {
 	} {
 		w := &fake{answer: witness.Answer{Outside: []string{"/etc/x"}, Notes: []string{"big is too large"}}}
 		f := newFiles(t, w, policy)
-		stay, err := f.Begin(t.Context(), 5, 3, nil)
+		stay, err := f.Driver().Begin(t.Context(), 5, 3, nil)
 		if err != nil || (len(stay.Outside) == 1 && len(stay.Notes) == 1) != (want != nil) {
 			t.Errorf("%s: %v, %+v", policy, err, stay)
 		}
@@ -107,12 +107,12 @@ func TestOrders(t *testing.T) {
 func TestWithoutWitness(t *testing.T) {
 	w := &fake{err: fmt.Errorf("%w: no seccomp", witness.ErrNone)}
 	f := newFiles(t, w, job.FilesUndo)
-	stay, err := f.Begin(t.Context(), 1, 1, nil)
+	stay, err := f.Driver().Begin(t.Context(), 1, 1, nil)
 	if err != nil || len(stay.Notes) != 1 || !strings.Contains(stay.Notes[0], "n1") || !strings.Contains(stay.Notes[0], "no seccomp") {
 		t.Errorf("%v, %+v", err, stay)
 	}
 	w.err = errors.New("input/output error")
-	if _, err := f.Begin(t.Context(), 2, 1, nil); err == nil {
+	if _, err := f.Driver().Begin(t.Context(), 2, 1, nil); err == nil {
 		t.Error("a checkpoint whose files are not kept")
 	}
 }
@@ -122,20 +122,20 @@ func TestBack(t *testing.T) {
 	w := &fake{}
 	f := newFiles(t, w, job.FilesUndo)
 	const in, out = "/data/run/a", "/data/other"
-	if notes, err := f.RollBack(t.Context(), 4, "c1", job.ConflictLeave); err != nil || len(notes) > 0 || !f.Undone(in) || f.Undone(out) || f.Playing() {
+	if notes, err := f.RollBack(t.Context(), 4, "c1", job.ConflictLeave); err != nil || len(notes) > 0 || !f.Driver().Undone(in) || f.Driver().Undone(out) || f.Playing() {
 		t.Errorf("%q, %v", notes, err)
 	}
 	w.err = errors.New("no space left on device")
-	if _, err := f.RollBack(t.Context(), 4, "c2", job.ConflictLeave); err == nil || f.Undone(in) {
+	if _, err := f.RollBack(t.Context(), 4, "c2", job.ConflictLeave); err == nil || f.Driver().Undone(in) {
 		t.Errorf("%v, and files count as put back", err)
 	}
 	w.err = nil
-	if _, err := f.RollBack(t.Context(), 4, "c2", job.ConflictLeave); err == nil || f.Undone(in) {
+	if _, err := f.RollBack(t.Context(), 4, "c2", job.ConflictLeave); err == nil || f.Driver().Undone(in) {
 		t.Errorf("%v: a way back that failed counts as done when it is asked for again", err)
 	}
 	for i, none := range []error{witness.ErrNone, journal.ErrUnknownEpoch} {
 		w.err = fmt.Errorf("files: back: %w", none)
-		if notes, err := f.RollBack(t.Context(), 4, fmt.Sprint("d", i), job.ConflictLeave); err != nil || len(notes) != 1 || !strings.Contains(notes[0].Text, "/data/run on n1") || f.Undone(in) {
+		if notes, err := f.RollBack(t.Context(), 4, fmt.Sprint("d", i), job.ConflictLeave); err != nil || len(notes) != 1 || !strings.Contains(notes[0].Text, "/data/run on n1") || f.Driver().Undone(in) {
 			t.Errorf("%v: %q, %v", none, notes, err)
 		}
 	}
@@ -198,7 +198,7 @@ func TestLostJournal(t *testing.T) {
 		f := newFiles(t, w, job.FilesUndo)
 		f.cfg.First = c.first
 		if c.begun > 0 {
-			if _, err := f.Begin(t.Context(), c.begun, c.begun, nil); err != nil {
+			if _, err := f.Driver().Begin(t.Context(), c.begun, c.begun, nil); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -1,4 +1,4 @@
-package engine
+package podengine
 
 import (
 	"context"
@@ -44,19 +44,19 @@ func (c loadContext) Deadline() (time.Time, bool) {
 // of the job, so it need not wait for the fence. Rollback and Restore do the rest of the work, or all of it if the
 // load failed. launched returns when processes can be started in the pod.
 func (e *Engine) Load(ctx context.Context, epoch job.Epoch, launched func(context.Context) error) {
-	if e.loading.Load() != nil || e.rebuilt != nil {
+	if e.loading.Load() != nil || e.session.Restored() {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	l := &loading{epoch: epoch, cancel: cancel, orders: make(chan order, 1), done: make(chan struct{})}
-	survivor := e.pod.State().Phase == pause.Stopped
+	survivor := e.session.Pod.State().Phase == pause.Stopped
 	e.loading.Store(l)
 	ctx = loadContext{ctx, l}
 	go func() { // ends with wait or drop
 		defer close(l.done)
 		err := launched(ctx)
 		if err == nil && survivor {
-			err = e.pod.Load(ctx, epoch, e.cfg.Pod.Spec.Covers)
+			err = e.session.Pod.Load(ctx, epoch, e.cfg.Pod.Spec.Covers)
 		} else if err == nil {
 			err = l.build(ctx, e)
 		}

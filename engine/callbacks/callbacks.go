@@ -19,7 +19,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/process/ptrace"
 	"github.com/lampause/lampause/process/wishes"
@@ -29,29 +28,33 @@ import (
 // namespace, so it is the same wherever the pod is rebuilt.
 const Name = "lampause"
 
-// Config is what Programs need. All fields but Patience are required.
+// Config is what Programs need. Only Processes is required.
 type Config struct {
-	Suffix string // of the names of the sockets, in a network namespace that others share
-
 	// Processes maps the processes of the ranks, by their number in /proc, to their owner: "rank 3".
-	Processes func() map[int]string
+	Processes func() (map[int]string, error)
 	// Patience is how long the callbacks and critical sections of a checkpoint may make no progress;
 	// default wishes.Patience.
 	Patience time.Duration
 
+	Waits  func(text string) // a checkpoint has waited for half of Patience; text says for what
+	Failed func(text string) // a callback failed or hangs after a checkpoint or recovery; the ranks run on
+	Log    zerolog.Logger
+}
+
+// Listener receives the messages of a pod's programs. All functions are required.
+type Listener struct {
+	Suffix string                // of the names of the sockets, in a network namespace that others share
 	Here   func()                // the first program takes part
 	Asked  func(context.Context) // a program asks for a checkpoint, and waits until this returns
-	Waits  func(text string)     // a checkpoint has waited for half of Patience; text says for what
-	Failed func(text string)     // a callback failed or hangs after a checkpoint or recovery; the ranks run on
-	Log    zerolog.Logger
 }
 
 // Programs are the programs of a pod that take part in checkpoints. Prepare, Continue and Back are
 // called one at a time.
 type Programs struct {
 	cfg      Config
+	listener Listener
 	requests *wishes.Requests
-	arrivals *arrivals
+	arrivals *arrivals // nil without Listen
 	known    atomic.Bool
 	ready    *asked // Prepare succeeded, and the checkpoint is not over
 
@@ -62,30 +65,38 @@ type Programs struct {
 // asked holds the programs that were found at some moment, and their ranks.
 type asked struct {
 	*wishes.Programs
-	whose   map[int]string
-	came    int   // how many programs had announced themselves by then
-	reached []int // processes that can be notified of the checkpoint's outcome
+	whose map[int]string
+	came  int // how many programs had announced themselves by then
 }
 
 // aftermath is the time in which callbacks run after a checkpoint or a recovery.
 type aftermath struct {
-	stop context.CancelFunc
-	over chan struct{}
+	stop     context.CancelCauseFunc
+	over     chan struct{}
+	failures []string // set before over is closed
 }
 
-// New returns the Programs of a pod that has none yet, and starts to listen for them.
-func New(cfg Config) (*Programs, error) {
+// New returns the Programs of a pod.
+func New(cfg Config) *Programs {
 	cfg.Patience = cmp.Or(cfg.Patience, wishes.Patience)
-	p := &Programs{cfg: cfg}
-	var err error
-	if p.requests, err = wishes.Hear(Name+cfg.Suffix, os.Geteuid()); err != nil {
-		return nil, err
-	}
-	if p.arrivals, err = hearArrivals(wishes.Here(Name) + cfg.Suffix); err != nil {
-		return nil, errors.Join(err, p.requests.Close())
-	}
-	return p, nil
+	return &Programs{cfg: cfg}
 }
+
+// Listen has programs announce themselves, so that none is searched for in a pod that has none. It precedes the
+// pod's first process, and Run follows.
+func (p *Programs) Listen(l Listener) (err error) {
+	p.listener = l
+	if p.requests, err = wishes.Hear(Name+l.Suffix, os.Geteuid()); err != nil {
+		return err
+	}
+	if p.arrivals, err = hearArrivals(wishes.Here(Name) + l.Suffix); err != nil {
+		return errors.Join(err, p.requests.Close())
+	}
+	return nil
+}
+
+// Processes is that of Config.
+func (p *Programs) Processes() (map[int]string, error) { return p.cfg.Processes() }
 
 // Run passes on the messages of programs until ctx ends.
 func (p *Programs) Run(ctx context.Context) error {
@@ -96,7 +107,7 @@ func (p *Programs) Run(ctx context.Context) error {
 			case <-ctx.Done():
 				return
 			case <-p.requests.Come():
-				p.cfg.Asked(ctx)
+				p.listener.Asked(ctx)
 			}
 		}
 	})
@@ -118,7 +129,7 @@ func (p *Programs) Known() bool { return p.known.Load() }
 // Expect records that programs take part: rebuilt programs do not announce themselves again.
 func (p *Programs) Expect() {
 	if !p.known.Swap(true) {
-		p.cfg.Here()
+		p.listener.Here()
 	}
 }
 
@@ -130,29 +141,26 @@ func (p *Programs) Unasked() bool {
 	if p.ready == nil {
 		return p.Known() || came > 0
 	}
-	return came != p.ready.came || slices.ContainsFunc(p.ready.reached, func(pid int) bool {
+	return came != p.ready.came || slices.ContainsFunc(p.ready.PIDs(), func(pid int) bool {
 		ok, err := wishes.Reachable(pid)
 		return (err != nil || !ok) && !ptrace.Ended(pid)
 	})
 }
 
 // Prepare returns once no program is in a critical section and all callbacks have agreed to a
-// checkpoint; Continue must follow. After an error all programs go on as if they had not been asked.
+// checkpoint; Continue must follow. After an error all programs go on as if they had not been asked. Programs that
+// are prepared are not asked again.
 //
-// Expected errors: one that names the programs that are not ready; with podapi.ErrRetry if the only
-// obstacle is a critical section.
+// Expected errors: *Refusal.
 func (p *Programs) Prepare(ctx context.Context) error {
-	p.settle()
-	ready := &asked{came: p.arrivals.count(), whose: p.cfg.Processes()}
-	for pid := range ready.whose {
-		if ok, err := wishes.Reachable(pid); ok || err != nil { // state unknown: checked again later
-			ready.reached = append(ready.reached, pid)
-		}
+	if p.ready != nil {
+		return nil
 	}
+	p.settle()
+	ready := &asked{came: p.arrivals.count()}
 	waiting, cancel := progress.WithTimeout(ctx, p.cfg.Patience)
 	defer cancel()
-	var err error
-	if ready.Programs, err = wishes.Find(waiting, slices.Collect(maps.Keys(ready.whose))); err != nil {
+	if err := p.find(waiting, ready); err != nil {
 		return refusal(ctx, err, ready.whose)
 	}
 	if err := p.await(waiting, ready); err != nil {
@@ -163,6 +171,14 @@ func (p *Programs) Prepare(ctx context.Context) error {
 	return nil
 }
 
+// find looks for the programs, and reserves them in a.
+func (p *Programs) find(ctx context.Context, a *asked) (err error) {
+	if a.whose, err = p.cfg.Processes(); err == nil {
+		a.Programs, err = wishes.Find(ctx, slices.Collect(maps.Keys(a.whose)))
+	}
+	return err
+}
+
 // await calls Prepare of the programs, and reports which ones it waits for when that takes long.
 func (p *Programs) await(ctx context.Context, a *asked) error {
 	done := make(chan struct{})
@@ -171,8 +187,8 @@ func (p *Programs) await(ctx context.Context, a *asked) error {
 		select {
 		case <-done:
 		case <-time.After(p.cfg.Patience / 2):
-			if inside := a.Inside(); len(inside) > 0 {
-				p.cfg.Waits(texts(inside, a.whose))
+			if inside := a.Inside(); len(inside) > 0 && p.cfg.Waits != nil {
+				p.cfg.Waits(strings.Join(texts(inside, a.whose), ", "))
 			}
 		}
 	})
@@ -186,8 +202,14 @@ func (p *Programs) await(ctx context.Context, a *asked) error {
 func (p *Programs) Continue() { p.continueWithin(p.cfg.Patience) }
 
 // ContinueLater is Continue for ranks that stay frozen for now. Their callbacks have no time limit;
-// one that hangs is named at the next checkpoint.
+// one that hangs is named by Await, or at the next checkpoint.
 func (p *Programs) ContinueLater() { p.continueWithin(math.MaxInt64) }
+
+// Detach is Continue for programs whose answers nobody awaits, as they stay stopped or are killed.
+func (p *Programs) Detach() {
+	p.ContinueLater()
+	p.settle()
+}
 
 func (p *Programs) continueWithin(patience time.Duration) {
 	if p.ready != nil {
@@ -196,34 +218,42 @@ func (p *Programs) continueWithin(patience time.Duration) {
 	}
 }
 
+// Await waits, at most for Patience, for the callbacks that Continue or Back has triggered. It returns those that
+// have failed or hang.
+func (p *Programs) Await(ctx context.Context) []string {
+	last := p.takeAftermath()
+	if last == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.Patience)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { last.stop(ctx.Err()) })()
+	<-last.over
+	return last.failures
+}
+
 // Back notifies frozen ranks that they are back at a checkpoint; callbacks run as soon as the ranks
 // go on. still means that they stay stopped for now. After an error no program was notified, and the
 // ranks must not go on: they would compute with memory that no callback has refilled. A program that
 // had closed its descriptor by that checkpoint is named, but is no obstacle: Unasked ensures that it
-// was not asked, so its memory is complete.
+// was not asked, so its memory is complete. Ranks that have only stood still know already that they continue.
 //
-// Expected errors: one that names the programs that cannot be notified; with podapi.ErrRetry if that
-// may be temporary.
+// Expected errors: *Refusal.
 func (p *Programs) Back(ctx context.Context, e wishes.Event, still bool) error {
-	if !p.Known() {
+	p.Continue() // of a checkpoint that the recovery has interrupted
+	if p.Known() {
+		p.listener.Here() // the recovery voided the earlier report
+	}
+	if p.arrivals != nil && !p.Known() || e == wishes.Continued {
 		return nil
 	}
-	p.cfg.Here() // the recovery voided the earlier report
 	p.settle()
-	whose := p.cfg.Processes()
-	all, err := wishes.Find(ctx, slices.Collect(maps.Keys(whose)))
-	if err != nil {
-		return fmt.Errorf("callbacks cannot run after the recovery: %w", refusal(ctx, err, whose))
+	all := &asked{}
+	if err := p.find(ctx, all); err != nil {
+		return fmt.Errorf("callbacks cannot run after the recovery: %w", refusal(ctx, err, all.whose))
 	}
-	p.tell(&asked{Programs: all, whose: whose}, e, still, p.cfg.Patience)
+	p.tell(all, e, still, p.cfg.Patience)
 	return nil
-}
-
-// Again reports anew that programs take part, after a recovery that does not concern them.
-func (p *Programs) Again() {
-	if p.Known() {
-		p.cfg.Here()
-	}
 }
 
 // tell triggers the callbacks, and watches how they end unless the ranks stay stopped.
@@ -233,20 +263,23 @@ func (p *Programs) tell(a *asked, e wishes.Event, still bool, patience time.Dura
 		p.close(a)
 		return
 	}
-	ctx, stop := context.WithTimeout(context.Background(), patience)
+	ctx, stop := context.WithCancelCause(context.Background())
 	after := &aftermath{stop: stop, over: make(chan struct{})}
 	p.mu.Lock()
 	p.last = after
 	p.mu.Unlock()
 	go func() { // settle waits for it
 		defer close(after.over)
-		defer stop()
-		err := a.Answers(ctx)
-		var no *wishes.Refusal
-		if errors.As(err, &no) && !errors.Is(ctx.Err(), context.Canceled) {
-			p.cfg.Failed(texts(no.Objections, a.whose))
+		defer p.close(a)
+		ctx, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		no, failed := errors.AsType[*wishes.Refusal](a.Answers(ctx))
+		if !failed || errors.Is(context.Cause(ctx), context.Canceled) {
+			return
 		}
-		p.close(a)
+		if after.failures = texts(no.Objections, a.whose); p.cfg.Failed != nil {
+			p.cfg.Failed(strings.Join(after.failures, ", "))
+		}
 	}()
 }
 
@@ -259,39 +292,16 @@ func (p *Programs) close(a *asked) {
 // settle stops watching the callbacks that run after the last checkpoint. A program that hangs is
 // named at the next checkpoint.
 func (p *Programs) settle() {
-	p.mu.Lock()
-	last := p.last
-	p.last = nil
-	p.mu.Unlock()
-	if last != nil {
-		last.stop()
+	if last := p.takeAftermath(); last != nil {
+		last.stop(nil)
 		<-last.over
 	}
 }
 
-// refusal words an error for users. If the request was cancelled, the error gives the cause.
-func refusal(ctx context.Context, err error, whose map[int]string) error {
-	var no *wishes.Refusal
-	switch {
-	case errors.Is(ctx.Err(), context.Canceled):
-		return context.Cause(ctx)
-	case !errors.As(err, &no):
-		return err
-	case slices.ContainsFunc(no.Objections, func(o wishes.Objection) bool { return o.Callback != "" }):
-		return errors.New(texts(no.Objections, whose))
-	}
-	return fmt.Errorf("%s: %w", texts(no.Objections, whose), podapi.ErrRetry)
-}
-
-// texts names programs by their ranks.
-func texts(list []wishes.Objection, whose map[int]string) string {
-	var lines []string
-	for _, o := range list {
-		who := fmt.Sprintf("%s (%s)", whose[o.PID], o.Program)
-		if o.Callback != "" {
-			who = fmt.Sprintf("callback %q of %s", o.Callback, who)
-		}
-		lines = append(lines, who+" "+o.Why)
-	}
-	return strings.Join(lines, ", ")
+func (p *Programs) takeAftermath() *aftermath {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	last := p.last
+	p.last = nil
+	return last
 }

@@ -37,15 +37,13 @@ func with(t *testing.T, patience time.Duration, args ...string) *bench {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), progtest.Build(t, filepath.Join("testdata", "agree.c")), args...)
 	b := &bench{t: t, here: make(chan struct{}, 9), asked: make(chan struct{}, 9), said: make(chan string, 9)}
-	var err error
-	b.Programs, err = New(Config{
-		Processes: func() map[int]string { return map[int]string{cmd.Process.Pid: "rank 3"} }, Patience: patience,
-		Here: func() { b.here <- struct{}{} }, Asked: func(context.Context) { b.asked <- struct{}{} },
+	b.Programs = New(Config{
+		Processes: func() (map[int]string, error) { return map[int]string{cmd.Process.Pid: "rank 3"}, nil }, Patience: patience,
 		Waits:  func(text string) { b.said <- "waits: " + text },
 		Failed: func(text string) { b.said <- "failed: " + text },
 		Log:    zerolog.New(zerolog.NewTestWriter(t)),
 	})
-	if err != nil {
+	if err := b.Listen(Listener{Here: func() { b.here <- struct{}{} }, Asked: func(context.Context) { b.asked <- struct{}{} }}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
@@ -152,7 +150,8 @@ func TestNotToldOfTheWayBack(t *testing.T) {
 	b := with(t, 0)
 	b.say("register")
 	<-b.here
-	other, err := wishes.Find(t.Context(), slices.Collect(maps.Keys(b.cfg.Processes())))
+	whose, _ := b.Processes()
+	other, err := wishes.Find(t.Context(), slices.Collect(maps.Keys(whose)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package engine
+package podengine
 
 import (
 	"context"
@@ -13,29 +13,29 @@ import (
 //
 // Expected errors: podapi.ErrRetry, wrapped; those of pause.Pod.Survey.
 func (e *Engine) Survey(ctx context.Context, base anonmem.Version) (*anonmem.Outline, error) {
-	if err := e.setRanks(e.cfg.Ranks()); err != nil {
+	if err := e.session.FindRanks(); err != nil {
 		return nil, err
 	}
-	o, err := e.pod.Survey(ctx, base)
+	o, err := e.session.Pod.Survey(ctx, base)
 	return o, markRetry(err)
 }
 
 // Outline is Survey for ranks that stand at a live epoch. Safe for concurrent use.
 func (e *Engine) Outline(epoch job.Epoch, base anonmem.Version) (*anonmem.Outline, error) {
-	return e.pod.Outline(epoch, base)
+	return e.session.Pod.Outline(epoch, base)
 }
 
 // SendPages writes pages of the last outline to w. Safe for concurrent use.
 func (e *Engine) SendPages(ctx context.Context, w io.Writer, want anonmem.Want) error {
-	return e.pod.SendPages(ctx, w, want)
+	return e.session.Pod.SendPages(ctx, w, want)
 }
 
 // StopStill is Stop for ranks that stand at a live epoch, and go on from there.
 func (e *Engine) StopStill(ctx context.Context, epoch job.Epoch) (podapi.PhaseReply, error) {
-	return outcome(e.pod.StopStill(ctx, epoch))
+	return outcome(e.session.Pod.StopStill(ctx, epoch))
 }
 
 // Rejoin is Rollback after StopStill.
 func (e *Engine) Rejoin(ctx context.Context, q podapi.PhaseRequest) (podapi.PhaseReply, error) {
-	return outcome(e.pod.Rejoin(ctx, q.Epoch, uint64(q.Incarnation)))
+	return outcome(e.session.Rejoin(ctx, q.Epoch, uint64(q.Incarnation)))
 }

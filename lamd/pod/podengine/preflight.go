@@ -1,4 +1,4 @@
-package engine
+package podengine
 
 import (
 	"context"
@@ -11,14 +11,11 @@ import (
 //
 // Expected errors: podapi.ErrRetry, wrapped; a rank that cannot be stopped or examined.
 func (e *Engine) Preflight(ctx context.Context) ([]string, error) {
-	if err := e.setRanks(e.cfg.Ranks()); err != nil {
-		return nil, err
-	}
 	strays := &pause.Refusal{}
 	if err := e.refuseStrays(); err != nil && !errors.As(err, &strays) {
 		return nil, err
 	}
-	r, err := e.pod.Preflight(ctx)
+	r, err := e.session.Preflight(ctx)
 	if err != nil {
 		return nil, markRetry(err)
 	}

@@ -1,4 +1,4 @@
-package checkpoint
+package engine
 
 import (
 	"context"
@@ -12,38 +12,33 @@ import (
 	"github.com/lampause/lampause/pause"
 )
 
-// Checker applies to each new image of a pod, before it is committed, the checks of a restart that do not
+// checker applies to each new image of a pod, before it is committed, the checks of a restart that do not
 // depend on the target node. The zero value is ready.
-type Checker struct {
+type checker struct {
 	mu    sync.Mutex
 	pages image.Verifier
 	cause string // why the previous image was refused
 
-	// ReadBack belongs into the image.Options of images that are not Urgent.
-	ReadBack image.ReadBack
+	readBack image.ReadBack // of images that are not urgent
 }
 
-// Candidate is an image that is written and not yet committed.
-type Candidate struct {
-	Writer *pause.Pod
-	Images *image.JobDir
-	Epoch  job.Epoch
-	Pod    job.PodIndex
-	// Urgent leaves out the reading of the new pages, for a checkpoint that races the end of its batch job.
-	Urgent bool
-	// Accept runs the caller's own checks of a restart.
-	Accept func(*image.Reader) error
+// candidate is an image that is written and not yet committed.
+type candidate struct {
+	*Image
+	writer *pause.Pod
+	epoch  job.Epoch
+	pod    job.PodIndex
 }
 
-// Check refuses an image that could not be restored. The refusal counts as transient unless the previous
+// check refuses an image that could not be restored. The refusal counts as transient unless the previous
 // image had the same fault, because the program has run on and may have caused it after the epoch.
 //
 // Expected errors: *pause.Refusal; ctx's.
-func (c *Checker) Check(ctx context.Context, img Candidate) error {
+func (c *checker) check(ctx context.Context, img candidate) error {
 	c.mu.Lock() // not held meanwhile: a read that hangs must not block the next checkpoint
 	pages, previous := c.pages, c.cause
 	c.mu.Unlock()
-	pages.ReadBack = &c.ReadBack
+	pages.ReadBack = &c.readBack
 	err := img.check(ctx, &pages)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -55,7 +50,7 @@ func (c *Checker) Check(ctx context.Context, img Candidate) error {
 		return nil
 	case image.IsDamage(err):
 		c.cause = image.ErrCorrupt.Error()
-		img.Writer.DistrustImage()
+		img.writer.DistrustImage()
 	case errors.Is(err, image.ErrMismatch): // these texts may name the epoch
 		c.cause = image.ErrMismatch.Error()
 	default:
@@ -64,8 +59,8 @@ func (c *Checker) Check(ctx context.Context, img Candidate) error {
 	return &pause.Refusal{Retry: c.cause != previous, Obstacles: []string{fmt.Sprintf("the checkpoint could not be restored: %v", err)}}
 }
 
-func (c Candidate) check(ctx context.Context, pages *image.Verifier) error {
-	r, err := c.Images.Open(c.Epoch, c.Pod)
+func (c candidate) check(ctx context.Context, pages *image.Verifier) error {
+	r, err := c.Dir.Open(c.epoch, c.pod)
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package engine
+package podengine
 
 import (
 	"context"
@@ -7,11 +7,11 @@ import (
 	"io/fs"
 	"os"
 
+	"github.com/lampause/lampause/engine"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/pause"
 )
 
 // memoryImages is a tmpfs without a mount point, which holds the hollow image of one epoch.
@@ -28,15 +28,14 @@ func (m *memoryImages) close() error {
 	return errors.Join(m.dir.Close(), m.root.Close())
 }
 
-// writeHollow writes the image of a move. If the disk is full or fails, which is a reason to leave the node, the image
-// stays in memory, and the new node fetches it from the supervisor.
-func (e *Engine) writeHollow(ctx context.Context, epoch job.Epoch, disk *image.JobDir, o image.Options, x pause.Extra) (*job.Written, error) {
-	w, err := e.pod.WriteStill(ctx, epoch, disk, o, x)
+// writeInMemory keeps the image of a move in memory, after the disk has failed with err, which is a reason to leave the
+// node. The new node fetches it from the supervisor.
+func (e *Engine) writeInMemory(ctx context.Context, epoch job.Epoch, img engine.Image, err error) (*engine.Written, error) {
 	init, mounts := e.cfg.Processes.(interface {
 		Tmpfs(ctx context.Context) (*os.File, error)
 	})
-	if _, ofDisk := errors.AsType[*image.DiskError](disk.Explain(err)); !ofDisk || !mounts {
-		return w, err
+	if !mounts {
+		return nil, err
 	}
 	root, failed := init.Tmpfs(ctx)
 	if failed != nil {
@@ -49,20 +48,13 @@ func (e *Engine) writeHollow(ctx context.Context, epoch job.Epoch, disk *image.J
 	if err := e.memory.Swap(&memoryImages{epoch, root, dir}).close(); err != nil {
 		return nil, err
 	}
-	o.Direct = false
-	if w, failed = e.pod.WriteStill(ctx, epoch, dir, o, x); failed != nil {
+	img.Dir, img.Options.Direct = dir, false
+	w, failed := e.session.Write(ctx, img)
+	if failed != nil {
 		return nil, errors.Join(err, failed)
 	}
 	w.Dir = podapi.DirInMemory
 	return w, nil
-}
-
-// imagesOf returns the directory to which the image of an epoch was written.
-func (e *Engine) imagesOf(epoch job.Epoch) *image.JobDir {
-	if m := e.memory.Load(); m != nil && m.epoch == epoch {
-		return m.dir
-	}
-	return e.images
 }
 
 // OpenInMemory opens a file of an image that is in memory. It may be called at any time.

@@ -1,4 +1,4 @@
-package engine
+package podengine
 
 import (
 	"context"
@@ -76,15 +76,17 @@ func (b *rebuilding) build(ctx context.Context, epoch job.Epoch) error {
 	if err != nil {
 		return err
 	}
-	if err := e.setRanks(b.from.ranks); err != nil {
+	running, given, err := listRunning(b.from.ranks)
+	if err != nil {
 		return err
 	}
-	if err := e.pod.Adopt(ctx, r, b.pod.Sockets.Record()); err != nil {
+	e.session.Pod.SetRanks(running, given)
+	if err := e.session.Pod.Adopt(ctx, r, b.pod.Sockets.Record()); err != nil {
 		return err
 	}
 	b.image = nil // owned by pause now
 	if b.order.Live {
-		e.pod.Disown()
+		e.session.Pod.Disown()
 	}
 	return nil
 }
@@ -101,7 +103,7 @@ func (b *rebuilding) buildProcesses(ctx context.Context, r *image.Reader) error 
 
 		SharedCredentials: e.cfg.Pod.Spec.Fabric == job.FabricOFI,
 
-		Files: job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Undone, Guard: e.cfg.Guard, Permit: e.cfg.permit, AwaitLocks: job.LocksOutlive,
+		Files: job.FilePolicy(e.cfg.Pod.Spec.Files), Undone: e.cfg.Journal.Undone, Guard: e.cfg.Journal.Guard, Permit: e.cfg.permit, AwaitLocks: job.LocksOutlive,
 	}
 	if b.order == nil {
 		cfg.Ahead = &migrate.Ahead{Await: b.awaitOrder, Connect: b.connect, Private: private, Covered: e.cfg.Pod.Spec.Covers}

@@ -1,4 +1,4 @@
-package engine
+package podengine
 
 import (
 	"bufio"
@@ -14,6 +14,8 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/lampause/lampause/engine/callbacks"
+	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/process/socket"
@@ -23,7 +25,13 @@ import (
 // alone is a pod in which nothing was left behind. Nothing is started in it.
 type alone struct{ Processes }
 
+func (alone) InitPID() int { return 0 }
+
 func (alone) Strays() ([]int, error) { return nil, nil }
+
+func noCallbacks() *callbacks.Programs {
+	return callbacks.New(callbacks.Config{Processes: func() (map[int]string, error) { return map[int]string{}, nil }})
+}
 
 // A rank that adds up what it reads has the sum of the epoch again after a rollback. A checkpoint
 // during which its program is upgraded may be tried again.
@@ -60,7 +68,7 @@ func TestRollback(t *testing.T) {
 			Ranks: func() []Rank {
 				return []Rank{{PID: rank.Process.Pid, Inner: rank.Process.Pid, Given: map[string]*os.File{"stdin": in, "stdout": out}}}
 			},
-			Streams: socket.NewTree(nil, zerolog.Nop()), Processes: alone{}, Log: zerolog.New(zerolog.NewTestWriter(t)),
+			Streams: socket.NewTree(nil, zerolog.Nop()), Processes: alone{}, Journal: &undo.Driver{}, Callbacks: noCallbacks(), Log: zerolog.New(zerolog.NewTestWriter(t)),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -88,22 +96,23 @@ func TestRollback(t *testing.T) {
 		}
 		capture := func(epoch job.Epoch) {
 			t.Helper()
-			if _, ends, err := e.Freeze(t.Context(), epoch); err != nil || len(ends) != 0 {
+			if _, ends, err := e.Freeze(t.Context(), podapi.PhaseRequest{Epoch: epoch}); err != nil || len(ends) != 0 {
 				t.Fatalf("%v, ends of connections: %v", err, ends)
 			}
-			do(e.CaptureSend)
+			do(func(ctx context.Context) (podapi.PhaseReply, error) { return e.CaptureSend(ctx, 0) })
 			do(func(ctx context.Context) (podapi.PhaseReply, error) {
 				reply, _, err := e.CaptureRecv(ctx)
 				return reply, err
 			})
 			do(func(ctx context.Context) (podapi.PhaseReply, error) { return e.Resume(ctx, nil) })
 		}
+		contents := Contents{Extra: []byte("{}"), Accept: func([]byte) error { return nil }}
 		add(1, "1")
 		capture(1)
-		if w, err := e.Write(t.Context(), 1, []byte("{}"), nil); err != nil || len(w.Files) == 0 {
+		if w, err := e.Write(t.Context(), podapi.PhaseRequest{Epoch: 1}, contents); err != nil || len(w.Files) == 0 {
 			t.Fatalf("image: %+v %v", w, err)
 		}
-		if err := e.Commit(t.Context(), 1); err != nil {
+		if err := e.Session().Commit(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
 		add(2, "3")
@@ -116,7 +125,7 @@ func TestRollback(t *testing.T) {
 		add(5, "6")
 		capture(2)
 		install()
-		if _, err := e.Write(t.Context(), 2, []byte("{}"), nil); !errors.Is(err, podapi.ErrRetry) {
+		if _, err := e.Write(t.Context(), podapi.PhaseRequest{Epoch: 2}, contents); !errors.Is(err, podapi.ErrRetry) {
 			t.Errorf("after an upgrade: %v, want one that may be tried again", err)
 		}
 	})
@@ -180,13 +189,13 @@ func dieInACheckpoint(t *testing.T, pid int) {
 		Ranks: func() []Rank {
 			return []Rank{{PID: pid, Inner: pid, Given: map[string]*os.File{"stdin": os.Stdin, "stdout": out}}}
 		},
-		Processes: alone{},
+		Processes: alone{}, Journal: &undo.Driver{}, Callbacks: noCallbacks(),
 	})
 	if err == nil {
-		_, _, err = e.Freeze(t.Context(), 1)
+		_, _, err = e.Freeze(t.Context(), podapi.PhaseRequest{Epoch: 1})
 	}
 	if err == nil {
-		_, err = e.CaptureSend(t.Context())
+		_, err = e.CaptureSend(t.Context(), 0)
 	}
 	if err == nil {
 		err = syscall.Kill(os.Getpid(), syscall.SIGKILL)
