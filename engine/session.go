@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/engine/callbacks"
+	"github.com/lampause/lampause/engine/handlers"
 	"github.com/lampause/lampause/engine/restart"
 	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/internal/api/podapi"
@@ -46,8 +47,9 @@ type Config struct {
 	// who could bring temporary files along or decide about connections to local services.
 	Unattended bool
 
-	Ranks func() ([]pause.Rank, []pause.External, error) // asked before each freeze
-	Init  func() int                                     // the pid of the init above them
+	Ranks    func() ([]pause.Rank, []pause.External, error) // asked before each freeze
+	Init     func() int                                     // the pid of the init above them
+	Handlers handlers.Client                                // in that init
 
 	Files      journal.Config
 	Journal    Journal
@@ -125,7 +127,7 @@ func (s *Session) Frozen() []*ptrace.Frozen {
 }
 
 func (s *Session) frozenPod() undo.Frozen {
-	return undo.Frozen{Init: s.cfg.Init(), Processes: s.Frozen()}
+	return undo.Frozen{Init: s.cfg.Init(), Handlers: s.cfg.Handlers, Processes: s.Frozen()}
 }
 
 // Close detaches from every process, and kills those that were restored and not released.

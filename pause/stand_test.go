@@ -145,7 +145,7 @@ func TestEndWhileLingering(t *testing.T) {
 // TestGiveWayWhileLingering: the ranks go on at once, as no image is coming.
 func TestGiveWayWhileLingering(t *testing.T) {
 	p := start(t, build(t, "script"), sharing(t)...)
-	pod, dir, left := scarce(t, BackingCopy, p)
+	pod, _, left := scarce(t, BackingCopy, p)
 	pod.cfg.Budget = 3 << 20 // enough for its private memory
 	newPool(pod, nil, func(...int) int64 { return left.Load() })
 	mustCapture(t, pod, 1, "held")

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine/handlers"
 	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/files/fileid"
@@ -36,11 +37,6 @@ type Init interface {
 // mounter is an Init that provides migrate.Config.Tmpfs, as all of ours do.
 type mounter interface {
 	Tmpfs(ctx context.Context) (*os.File, error)
-}
-
-// witnessed is an Init that can intercept the calls of its processes, as all of ours can.
-type witnessed interface {
-	Files(ctx context.Context, o witness.Order) (witness.Answer, error)
 }
 
 // maxSeeds bounds the ranks whose mappings and threads are rebuilt at the same time: one for each core, as far as
@@ -143,34 +139,34 @@ func (p *Pod) Close() (err error) {
 // prepareInterception sees to it that the processes of m can be shown the old identities of their files. The server of a
 // container's image cannot get a filter later, so with one stat(2) is intercepted from the start.
 func prepareInterception(ctx context.Context, init Init, m *image.Manifest) (err error) {
-	o := witness.Order{Op: witness.Intercept}
+	var shown *fileid.Table
 	for _, c := range m.Containers {
 		if slices.ContainsFunc(c.Mounts, func(m image.Mount) bool { return m.Server != nil }) {
-			o.Identities = new(fileid.Table)
+			shown = new(fileid.Table)
 		}
 	}
 	root := ""
 	if in, ok := init.(interface{ PID() int }); ok {
 		root = procfs.Root(in.PID())
 	}
-	if with, ok := init.(witnessed); ok && (o.Identities != nil || identity.MayChange(root, m)) {
-		_, err = with.Files(ctx, o)
+	if with, ok := init.(witness.Asker); ok && (shown != nil || identity.MayChange(root, m)) {
+		err = handlers.Client{Init: with}.Intercept(ctx, shown)
 	}
 	return err
 }
 
 // watchUDP tells init the descriptor numbers of the UDP sockets that have addresses. The outline of a move describes no socket.
 func watchUDP(ctx context.Context, init Init, m *image.Manifest) (err error) {
-	o := witness.Order{Op: witness.WatchUDP}
+	var numbers []int
 	for i := range m.Processes {
 		for _, fd := range m.Processes[i].FDs {
-			if d := m.Description(fd.Desc); d != nil && d.UDP != nil && d.UDP.Local != "" && !slices.Contains(o.Numbers, fd.Num) {
-				o.Numbers = append(o.Numbers, fd.Num)
+			if d := m.Description(fd.Desc); d != nil && d.UDP != nil && d.UDP.Local != "" && !slices.Contains(numbers, fd.Num) {
+				numbers = append(numbers, fd.Num)
 			}
 		}
 	}
-	if with, ok := init.(witnessed); ok && len(o.Numbers) > 0 {
-		_, err = with.Files(ctx, o)
+	if with, ok := init.(witness.Asker); ok && len(numbers) > 0 {
+		err = handlers.Client{Init: with}.WatchUDP(ctx, numbers)
 	}
 	return err
 }

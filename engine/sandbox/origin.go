@@ -115,7 +115,7 @@ func (o *Origin) named() (all []netip.Addr) {
 	return all
 }
 
-// redirect implements witness.Witness.Redirect.
+// redirect implements handlers.Init.Redirect.
 func (o *Origin) redirect(at netip.AddrPort, connects bool) netip.AddrPort {
 	a, port := at.Addr(), at.Port()
 	if !connects || !slices.Contains(o.Services, port) {

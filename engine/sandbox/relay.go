@@ -69,11 +69,6 @@ func passQuestion(ctx context.Context, conn net.Conn, init witness.Asker) error 
 	return err
 }
 
-// Files is Sandbox.Files.
-func (r Relay) Files(ctx context.Context, o witness.Order) (witness.Answer, error) {
-	return witness.Ask(ctx, r, o)
-}
-
 // Ask implements witness.Asker.
 //
 // Expected errors: witness.ErrNone, and init has not got the question; those of the connection.

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine/handlers"
 	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/intercept/netcall"
 	"github.com/lampause/lampause/internal/kernel"
@@ -57,25 +58,25 @@ type Host struct {
 //
 // Expected errors: when it is not run by Launch; those of mounting.
 func Serve(ctx context.Context) error {
-	var files witness.Witness
+	in := handlers.New()
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	setUp := func() (time.Duration, error) {
 		var s Spec
 		err := s.complete()
-		files.Masked, files.Kept = s.Masked, s.Kept
+		in.Files.Masked, in.Files.Kept = s.Masked, s.Kept
 		if s.Origin != nil && len(s.Origin.Lost) > 0 {
-			files.Redirect = s.Origin.redirect
+			in.Redirect = s.Origin.redirect
 		}
 		if s.Host != nil && s.Host.Network != nil {
-			witness.ShareNetwork(&files, *s.Host.Network, networkFD)
+			in.ShareNetwork(*s.Host.Network, networkFD)
 		}
 		if !s.Lasting {
 			context.AfterFunc(ctx, end)
 		}
 		return s.Linger, err
 	}
-	if err := pid1.Serve(life, socketFD, setUp, files.Handle, files.Reap, files.Interception, files.GroupStopped); err != nil {
+	if err := pid1.Serve(life, socketFD, setUp, in.Handle, in.Layer.Reap, in.Interception, in.Layer.GroupStopped); err != nil {
 		return fmt.Errorf("init: %w", err)
 	}
 	return nil

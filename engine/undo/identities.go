@@ -17,9 +17,8 @@ import (
 // Identities has the processes of one pod see the device numbers, inode numbers and ctimes that their files had before
 // any restore. Its methods are called one at a time.
 type Identities struct {
-	Files   journal.Config
-	Witness Witness       // also answers without a journal
-	Shown   *fileid.Table // in force; nil while stat(2) is not intercepted
+	Files journal.Config
+	Shown *fileid.Table // in force; nil while stat(2) is not intercepted
 }
 
 // Table is the Identities of a pause.Config.
@@ -58,14 +57,14 @@ func (s *Identities) Restore(ctx context.Context, pod Frozen, to Return) (_ []jo
 
 // show puts a table in force. It returns false if the processes cannot get the filter for that.
 func (s *Identities) show(ctx context.Context, pod Frozen, t *fileid.Table) (bool, error) {
-	a, err := s.Witness(ctx, witness.Order{Op: witness.Show, Identities: t})
+	outdated, filters, err := pod.Handlers.Show(ctx, t)
 	if errors.Is(err, witness.ErrNone) {
 		return false, nil
 	}
-	if err == nil && a.Unwatched {
+	if err == nil && outdated {
 		var done bool
-		if done, err = refilter(ctx, s.Witness, pod, a.Filters); !done && err == nil {
-			_, err = s.Witness(ctx, witness.Order{Op: witness.Show})
+		if done, err = refilter(ctx, pod, filters); !done && err == nil {
+			_, _, err = pod.Handlers.Show(ctx, nil)
 			return false, err
 		}
 	}

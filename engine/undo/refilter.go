@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine/handlers"
 	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal/witness"
@@ -21,6 +22,7 @@ const refilterLimit = 30 * time.Second
 // Frozen are all processes below an init, by the pids that the caller sees.
 type Frozen struct {
 	Init      int
+	Handlers  handlers.Client // in that init
 	Processes []*ptrace.Frozen
 }
 
@@ -33,7 +35,7 @@ func (d *Driver) StopWrites(ctx context.Context, pod Frozen, writers []witness.W
 		return nil
 	}
 	a, _ := d.ask(ctx, witness.Order{Op: witness.Plan, Writers: writers}) //nolint:errcheck // Begin meets it, too
-	_, err := refilter(ctx, d.ask, pod, a.Filters)
+	_, err := refilter(ctx, pod, a.Filters)
 	return err
 }
 
@@ -49,14 +51,14 @@ func (d *Driver) StopWritesAgain(ctx context.Context, pod Frozen) error {
 	if err != nil || !a.Unwatched {
 		return err
 	}
-	if done, err := refilter(ctx, d.ask, pod, a.Filters); done || err != nil {
+	if done, err := refilter(ctx, pod, a.Filters); done || err != nil {
 		return err
 	}
 	return d.tell(ctx, witness.Order{Op: witness.Save})
 }
 
 // refilter gives each process its filter. It returns false if it has left all as they were.
-func refilter(ctx context.Context, ask Witness, pod Frozen, filters map[int][]byte) (done bool, err error) {
+func refilter(ctx context.Context, pod Frozen, filters map[int][]byte) (done bool, err error) {
 	if len(filters) == 0 || len(filters) != len(pod.Processes) || ctx.Err() != nil {
 		return false, nil
 	}
@@ -81,19 +83,19 @@ func refilter(ctx context.Context, ask Witness, pod Frozen, filters map[int][]by
 	if ptrace.Intercepted(pod.Processes[0]) { // no listener is replaced, and a filter that only some have got does no harm
 		install := func(f *ptrace.Frozen) error { _, err := ptrace.Listen(ctx, f, filters[pids[f]]); return err }
 		if err = pod.each(install); err == nil {
-			_, err = ask(ctx, witness.Order{Op: witness.Take})
+			err = pod.Handlers.Take(ctx, nil)
 		}
 		return err == nil, nil
 	}
 	if pod.each(rehearse) != nil {
 		return false, nil
 	}
-	a, err := ask(ctx, witness.Order{Op: witness.Swap})
-	if err == nil && !a.Swapped {
+	swapped, err := pod.Handlers.Swap(ctx)
+	if err == nil && !swapped {
 		return false, nil
 	}
 	if err == nil {
-		err = listen(ctx, ask, pod, pids, filters)
+		err = listen(ctx, pod, pids, filters)
 	}
 	if err != nil { // without a listener their file calls would fail
 		_ = unix.Kill(pod.Init, unix.SIGKILL) // first, so that it reports no exits
@@ -104,7 +106,7 @@ func refilter(ctx context.Context, ask Witness, pod Frozen, filters map[int][]by
 }
 
 // listen installs the filters, and moves their listeners to the witness.
-func listen(ctx context.Context, ask Witness, pod Frozen, pids map[*ptrace.Frozen]int, filters map[int][]byte) error {
+func listen(ctx context.Context, pod Frozen, pids map[*ptrace.Frozen]int, filters map[int][]byte) error {
 	var mu sync.Mutex
 	theirs := map[int]int{}
 	err := pod.each(func(f *ptrace.Frozen) error {
@@ -115,7 +117,7 @@ func listen(ctx context.Context, ask Witness, pod Frozen, pids map[*ptrace.Froze
 		return err
 	})
 	if err == nil {
-		_, err = ask(ctx, witness.Order{Op: witness.Take, Listeners: theirs})
+		err = pod.Handlers.Take(ctx, theirs)
 	}
 	if err != nil {
 		return err

@@ -102,8 +102,8 @@ func freeWatched(c *intercept.Call) int {
 	return c.Thread.FreeWatched()
 }
 
-// recordPermissions is ids.Handler.Record.
-func (w *Witness) recordPermissions(c *intercept.Call, fd int) (done func()) {
+// RecordPermissions is ids.Handler.Record.
+func (w *Witness) RecordPermissions(c *intercept.Call, fd int) (done func()) {
 	r := &request{Call: c, w: w}
 	if fd = r.fileForInit(fd); w.files == nil || fd == none {
 		return func() {}

@@ -3,9 +3,7 @@ package witness
 import (
 	"fmt"
 
-	"github.com/lampause/lampause/internal/files/fileid"
 	"github.com/lampause/lampause/internal/files/scratchdir"
-	"github.com/lampause/lampause/internal/kernel/sockhistory"
 	"github.com/lampause/lampause/job"
 )
 
@@ -40,15 +38,7 @@ const (
 	// These make further descriptor numbers watched, while all processes are frozen.
 	Plan   Op = "plan"   // new filters for Writers, if they need any
 	Replan Op = "replan" // Plan for rebuilt processes
-	Swap   Op = "swap"   // closes the listeners. Once it has Swapped, or failed, no process may run before Take has succeeded
-	Take   Op = "take"   // the Listeners of the planned filters
-	Save   Op = "save"   // copies the files that Replan has found Unwatched, in place of Swap
-
-	// These need no journal, nor do Swap and Take.
-	Intercept Op = "intercept" // before the first process: makes Show possible where Open has not. With Identities it needs no new filters
-	Show      Op = "show"      // stat(2) translates by Identities. If the answer is Unwatched, it plans the filters for that
-	WatchUDP  Op = "watch-udp" // before the first process, in the hosts' network: UDP sockets will have the Numbers
-	Histories Op = "histories" // of all Sockets of the frozen processes, in the hosts' network
+	Save   Op = "save"   // copies the files that Replan has found Unwatched, if they cannot get new filters
 )
 
 // Order is a request to the witness of a pod.
@@ -77,13 +67,6 @@ type Order struct {
 
 	// Known, for Loss, delays the answer until a loss supersedes it, by some seconds at most.
 	Known *job.JournalLoss `json:"known,omitempty"`
-
-	Listeners map[int]int `json:"listeners,omitempty"` // Take: descriptors by pid
-
-	Sockets []uint64 `json:"sockets,omitempty"` // Histories: inodes
-	Numbers []int    `json:"numbers,omitempty"` // WatchUDP: of descriptors
-
-	Identities *fileid.Table `json:"identities,omitempty"` // Show; nil withdraws one whose filters were not installed
 
 	Scope   *scratchdir.Scope `json:"scope,omitempty"` // Open: where scratch files are recorded; nil: nowhere
 	Scratch scratchdir.Paths  `json:"scratch,omitempty"`
@@ -124,8 +107,6 @@ type Answer struct {
 	Overruns  []job.Overrun `json:"overruns,omitempty"`
 	Opened    []string      `json:"opened,omitempty"`
 
-	Histories []sockhistory.History `json:"histories,omitempty"`
-
 	Loss job.JournalLoss `json:"loss,omitzero"`
 
 	Progress uint64 `json:"progress,omitempty"` // of that op: progress.Count
@@ -133,7 +114,6 @@ type Answer struct {
 
 	Filters   map[int][]byte `json:"filters,omitempty"`   // Plan, Replan: for every process, by pid; none if nothing is to be swapped
 	Unwatched bool           `json:"unwatched,omitempty"` // Replan: the journal counts on writes that would not be announced
-	Swapped   bool           `json:"swapped,omitempty"`
 
 	// Findings are the notes of Back with their kinds. A line of Notes that is not among them is a job.NoteFile.
 	Findings []job.Note `json:"findings,omitempty"`

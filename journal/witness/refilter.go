@@ -24,7 +24,7 @@ func (w *Witness) unwatched(among func(fd int) bool) ([]descriptor, error) {
 	byPID := map[int]func(int) bool{}
 	return slices.DeleteFunc(all, func(d descriptor) bool {
 		if _, known := byPID[d.pid]; !known {
-			byPID[d.pid] = w.layer.WatchedBy(d.pid)
+			byPID[d.pid] = w.Layer.WatchedBy(d.pid)
 		}
 		return d.appends || byPID[d.pid](d.fd)
 	}), err
@@ -42,7 +42,7 @@ func heldBy(list []Writer) func(fd int) bool {
 // writers is Writers for processes with the present filters.
 func (w *Witness) writers(list []Writer) []journal.Writer {
 	out := Writers("/proc", list)
-	if len(list) == 0 || !w.layer.Refiltered() {
+	if len(list) == 0 || !w.Layer.Refiltered() {
 		return out
 	}
 	loose, err := w.unwatched(heldBy(list))
@@ -119,5 +119,5 @@ func (w *Witness) plan(wanted []descriptor) map[int][]byte {
 	for _, d := range wanted {
 		all = append(all, intercept.Descriptor{PID: d.pid, FD: d.fd})
 	}
-	return w.layer.Plan(all)
+	return w.Layer.Plan(all)
 }

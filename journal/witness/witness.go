@@ -6,33 +6,26 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/lampause/lampause/intercept"
-	"github.com/lampause/lampause/intercept/view/stat"
 	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/base/statefile"
 	"github.com/lampause/lampause/internal/files/scratchdir"
-	"github.com/lampause/lampause/internal/files/unmapped"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
 
-// Witness lives in the init of a pid namespace. The zero value covers no files yet.
+// Witness lives in the init of a pid namespace. Its exported fields are set before Open.
 type Witness struct {
-	// Redirect, unless nil, returns the address that bind(2) or connect(2) takes in the place of at.
-	Redirect func(at netip.AddrPort, connects bool) netip.AddrPort
-	// Masked are directories of lampause that look empty to the processes. All three are set before Open.
+	Layer *intercept.Layer
+	// Intercept starts Layer, with files as its last handler. Unless that fails, it calls installed before the first answer.
+	Intercept func(files intercept.Handler, installed func()) error
+	// Masked are directories of lampause that look empty to the processes.
 	Masked []string
 	Kept   Kept
-
-	layer    intercept.Layer
-	network  socketCalls
-	status   stat.Handler
-	unmapped bool // there is a server for package ids
 
 	files   *journal.Journal // nil before Open, and without a journal
 	reads   bool             // opens for reading are announced, too
@@ -51,30 +44,23 @@ type Witness struct {
 	stop context.CancelFunc // ends the newest Back; only Handle itself uses it, never what it returns
 }
 
+// Configure adds to the configuration of Layer what the witness needs of all calls.
+func (w *Witness) Configure(cfg *intercept.Config) {
+	cfg.Watch, cfg.NewCall = seenRules, w.pending.finish
+	cfg.Report = func(err error) { w.outside.add(&w.outside.unseen, err.Error()) }
+}
+
+// IsOpen reports whether there is a journal.
+func (w *Witness) IsOpen() bool { return w.files != nil }
+
 // Handle answers a question of Ask; it is a pid1.Handler.
 func (w *Witness) Handle(question []byte) func() ([]byte, error) {
 	var o Order
 	err := json.Unmarshal(question, &o)
 	var a Answer
-	done := true
-	switch {
-	case err != nil, o.Op == Stop:
-	case o.Op == Open:
+	done := err != nil || o.Op == Stop || o.Op == Open
+	if err == nil && o.Op == Open {
 		err = w.open(o)
-	case o.Op == Intercept:
-		err = w.prepareShow(o.Identities)
-	case o.Op == WatchUDP:
-		err = watchUDP(w, o.Numbers)
-	case o.Op == Show:
-		a, err = w.show(o.Identities)
-	case o.Op == Histories && w.network.handler != nil && w.layer.Active():
-		a.Histories = w.network.handler.Histories.Fetch(o.Sockets)
-	case o.Op == Swap && w.layer.Active():
-		a.Swapped, err = w.layer.Swap()
-	case o.Op == Take && w.layer.Active():
-		err = w.layer.Take(o.Listeners)
-	default:
-		done = false
 	}
 	ctx, stop := context.WithCancel(context.Background()) // no timeout: the asker may have given up
 	switch {
@@ -95,14 +81,13 @@ func (w *Witness) Handle(question []byte) func() ([]byte, error) {
 }
 
 // open covers the directories and lets the calls of everything that this thread starts be
-// announced. If they cannot be covered, only the calls of the other handlers are.
+// announced.
 //
 // Expected errors: ErrNone, with the reason; statefile.ErrNewer, and the program must not run.
 func (w *Witness) open(o Order) error {
-	if w.layer.Active() {
+	if w.Layer.Active() {
 		return errors.New("files: opened twice")
 	}
-	w.unmapped = unmapped.Served()
 	j, err := journal.Open(journal.Config{
 		Dirs: o.Dirs, Key: o.Key, Exempt: o.Exempt, AsideLimit: o.AsideLimit, LogOverlays: true,
 		Follow: true, Alone: !o.Shared, Largest: math.MaxInt64,
@@ -111,9 +96,6 @@ func (w *Witness) open(o Order) error {
 	case errors.Is(err, statefile.ErrNewer):
 		return err
 	case err != nil:
-		if w.unmapped || w.Redirect != nil {
-			_ = w.intercept(nil, func() {}) // where listeners are forbidden, programs run without one
-		}
 		return fmt.Errorf("%w: %w", ErrNone, err)
 	}
 	j.WatchCloses(func() []journal.Writer { return allWriters() })
@@ -121,7 +103,7 @@ func (w *Witness) open(o Order) error {
 	w.relayed, w.relay, w.eager = o.Relayed, o.Relay, o.Detached
 	w.watched.set(o.Watched)
 	w.seen, w.moving.last = callsOnSeen(), map[int]move{}
-	err = w.intercept(fileHandler{w}, func() {
+	err = w.Intercept(fileHandler{w}, func() {
 		w.files = j
 		if o.Scope != nil {
 			w.scratch = scratchdir.NewNames(*o.Scope, o.Dirs[0])
@@ -151,7 +133,7 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		a.Wrote, a.Written = w.files.Wrote(0), w.files.TakeOutside()
 		var unseen []string
 		a.Outside, unseen = w.outside.take()
-		a.Notes = slices.Concat(a.Notes, unseen, w.layer.TakeNotes())
+		a.Notes = slices.Concat(a.Notes, unseen, w.Layer.TakeNotes())
 		w.omitScratch(&a)
 	case Plan:
 		a.Filters = w.plan(tooLarge(w, o.Writers))

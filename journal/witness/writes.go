@@ -308,7 +308,7 @@ func passedDescriptors(control []byte) (fds []int) {
 
 // noteTaken notes the file of pidfd_getfd(2).
 func (r *request) noteTaken() {
-	if info, err := r.Thread.FDInfo(r.Thread.ID, r.Int(0)); err == nil && info.PID > 0 && r.w.layer.MayWatch(r.Int(1)) {
+	if info, err := r.Thread.FDInfo(r.Thread.ID, r.Int(0)); err == nil && info.PID > 0 && r.w.Layer.MayWatch(r.Int(1)) {
 		r.noteAll(info.PID, r.Int(1))
 	}
 }

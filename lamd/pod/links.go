@@ -9,10 +9,10 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/lampause/lampause/engine/handlers"
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/kernel/sockhistory"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/lamd/gate"
 	"github.com/lampause/lampause/lamd/peer/liveness"
 	"github.com/lampause/lampause/lamd/peer/podconn"
@@ -40,8 +40,7 @@ func makeNetwork(s *supervisor, self job.PodAddress) (err error) {
 		return err
 	}
 	s.net.Sockets().UseHistories(func(ctx context.Context, inodes []uint64) ([]sockhistory.History, error) {
-		a, err := s.procs.Files(ctx, witness.Order{Op: witness.Histories, Sockets: inodes})
-		return a.Histories, err
+		return handlers.Client{Init: s.procs}.FetchHistories(ctx, inodes) // procs is made after the network
 	})
 	stop := func() {
 		if err := s.procs.Holds.Take(context.Background(), launch.ByPeer); err != nil && !errors.Is(err, launch.ErrGone) {

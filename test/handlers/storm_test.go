@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine/handlers"
 	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/engine/undo"
@@ -50,11 +51,12 @@ func TestMain(m *testing.M) {
 // serveRedirected is an init that redirects one loopback address to another, which a sandbox never does.
 func serveRedirected(ctx context.Context) error {
 	const socket = 3
-	w := witness.Witness{Redirect: func(at netip.AddrPort, _ bool) netip.AddrPort { return netip.AddrPortFrom(actual, at.Port()) }}
+	w := handlers.New()
+	w.Redirect = func(at netip.AddrPort, _ bool) netip.AddrPort { return netip.AddrPortFrom(actual, at.Port()) }
 	setUp := func() (time.Duration, error) {
 		return 0, errors.Join(kernel.CloseOnExecFrom(socket), unix.Mount("proc", "/proc", "proc", 0, ""))
 	}
-	return pid1.Serve(ctx, socket, setUp, w.Handle, w.Reap, w.Interception, w.GroupStopped)
+	return pid1.Serve(ctx, socket, setUp, w.Handle, w.Layer.Reap, w.Interception, w.Layer.GroupStopped)
 }
 
 // onBackends runs a test with each backend. Notifications work differently where signals can interrupt them.
@@ -172,12 +174,13 @@ func showInode(t *testing.T, pod *sandbox.Sandbox, file string, number uint64) {
 	formattest.Must(t, err)
 	var change fileid.Change
 	change.Was.ID, change.Now.ID = fileid.ID{Dev: st.Dev, Ino: number}, fileid.ID{Dev: st.Dev, Ino: st.Ino}
-	_, err = pod.Files(t.Context(), witness.Order{Op: witness.Show, Identities: (*fileid.Table)(nil).After(&fileid.Restore{Files: []fileid.Change{change}})})
+	steer := handlers.Client{Init: pod}
+	_, _, err = steer.Show(t.Context(), (*fileid.Table)(nil).After(&fileid.Restore{Files: []fileid.Change{change}}))
 	formattest.Must(t, err, frozen.Prepare(t.Context()))
 	// Any plan of filters includes the new rules.
 	driver := undo.Driver{Witness: pod.Files}
 	driver.Files.Dirs = []string{filepath.Dir(file)}
-	err = driver.StopWrites(t.Context(), undo.Frozen{Init: pod.PID(), Processes: []*ptrace.Frozen{frozen}}, []witness.Writer{{Path: file}})
+	err = driver.StopWrites(t.Context(), undo.Frozen{Init: pod.PID(), Handlers: steer, Processes: []*ptrace.Frozen{frozen}}, []witness.Writer{{Path: file}})
 	formattest.Must(t, err, frozen.Thaw(t.Context()), tracer.Close())
 }
 

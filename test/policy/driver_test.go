@@ -11,9 +11,10 @@ import (
 func TestOneDriver(t *testing.T) {
 	homes := map[string]string{}
 	for home, names := range map[string][]string{
-		"engine/checkpoint": {"pause.New"},
-		"engine/restart":    {"migrate.Restore"},
-		"engine/sandbox":    {"pid1.Serve", "pid1.NewClient", "witness.Ask"},
+		"engine":           {"pause.New"},
+		"engine/callbacks": {"wishes.Find"},
+		"engine/restart":   {"migrate.Restore"},
+		"engine/sandbox":   {"pid1.Serve", "pid1.NewClient", "witness.Ask"},
 		"engine/undo": {
 			"journal.Find", "witness.Open", "witness.Begin", "witness.Flush", "witness.Back", "witness.Refresh", "witness.Drop", "witness.End",
 		},

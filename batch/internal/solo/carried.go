@@ -227,12 +227,13 @@ func (en Engine) newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scr
 	if err != nil {
 		return nil, err
 	}
-	identities := &undo.Identities{Files: files.Files, Witness: n.Files}
+	identities := &undo.Identities{Files: files.Files}
 	p := &cfg.Pod
 	p.Root, p.Temporary, p.Durable, p.Scratch = cmp.Or(files.Root, p.Root), append(p.Temporary, localParents(files.Root, own)...), a.Dirs, tracker
 	p.Backing, p.Polled, p.ImagesInMemory, p.Alone = en.Backing, a.Polled, filesys.KindAt(a.Step).InMemory(), true
 	p.Streams, p.Identities, p.PIDs = p.Streams.Resetting(), identities.Table, n.PIDs
 	cfg.Unattended, cfg.Init, cfg.Files, cfg.Journal, cfg.Identities = true, n.PID, files.Files, files, identities.Restore
+	cfg.Handlers.Init = n
 	c.session = engine.New(cfg)
 	c.stop, c.front = runBeside(func(ctx context.Context) { c.session.Run(ctx, warn) }), foreground(pid)
 	return c, nil

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/engine/handlers"
 	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/engine/undo"
@@ -40,7 +41,7 @@ func watch(ctx context.Context, n *sandbox.Sandbox, files journal.Config, scope 
 	if err = undo.Open(ctx, open, files, false, watched...); errors.Is(err, witness.ErrNone) && !errors.Is(err, pid1.ErrGone) {
 		d.Witness, none, err = undo.Absent(err), err, nil
 		if rankenv.StoresUndumpable(os.Environ()) {
-			_, err = n.Files(ctx, witness.Order{Op: witness.Intercept})
+			err = handlers.Client{Init: n}.Intercept(ctx, nil)
 		}
 		return d, none, err
 	}
@@ -66,7 +67,7 @@ type procFiles struct {
 	*undo.Detached
 	program covered
 	init    int            // our pid of the init above a running program
-	witness undo.Witness   // in that init; nil if lam has not started the program
+	asker   witness.Asker  // leads to that init; nil if lam has not started the program
 	policy  job.FilePolicy // what the user wants
 	choice  job.OnConflict // of a restart
 	notes   []job.Note     // of the rollback
@@ -87,7 +88,7 @@ func filesOf(pid int, o FileOptions) (*procFiles, error) {
 	d, err := undo.Find(undo.WithScope(c.Files, o.Scope), fmt.Sprintf("/proc/%d/root/proc", init))
 	f := &procFiles{Detached: d, program: c, init: init, policy: job.FilePolicy(o.Files)}
 	if c.Root != 0 {
-		f.witness = c.Relay.Files
+		f.asker = c.Relay
 	}
 	return f, err
 }

@@ -39,10 +39,10 @@ func (t tableFile) store(table *fileid.Table) error {
 
 // restoreIdentities is undo.Identities.Restore for a command of `lam proc`.
 func (f *procFiles) restoreIdentities(ctx context.Context, pod undo.Frozen, to undo.Return) (notes []job.Note, err error) {
-	if f.witness == nil {
+	if f.asker == nil {
 		return nil, nil
 	}
-	s := undo.Identities{Files: f.Files, Witness: f.witness}
+	s := undo.Identities{Files: f.Files}
 	if s.Shown, err = f.program.Table.load(); err != nil {
 		return nil, err
 	}

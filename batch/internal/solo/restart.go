@@ -120,7 +120,7 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 
 // adopt returns the session of the processes that were built from m in n, which are still frozen.
 func (f *procFiles) adopt(ctx context.Context, n *sandbox.Sandbox, built *restart.Pod, m *image.Manifest) (*engine.Session, error) {
-	f.init, f.witness = n.PID(), n.Files
+	f.init, f.asker = n.PID(), n
 	s, err := f.newSession(kernel.New(nil), built.Processes.PIDs()[m.Ranks[0]], Outsiders{}, nil, 0)
 	if err != nil {
 		return nil, errors.Join(err, built.Close())

@@ -79,6 +79,7 @@ func (f *procFiles) newSession(sys *kernel.Sys, pid int, extra Outsiders, own []
 	}
 	cfg.Pod.Guard, cfg.Pod.Undone, cfg.Pod.Undo, cfg.Pod.Identities = f.Guard, f.Undone, f.rollBack, f.program.Table.load
 	cfg.Init, cfg.Files, cfg.Journal, cfg.Identities = func() int { return f.init }, f.Files, f, f.restoreIdentities
+	cfg.Handlers.Init = f.asker
 	return engine.New(cfg), nil
 }
 

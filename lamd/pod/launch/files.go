@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
+	"github.com/lampause/lampause/engine/handlers"
 	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/internal/base/progress"
 	"github.com/lampause/lampause/internal/base/statefile"
@@ -68,8 +68,7 @@ func (p *Processes) watchFiles(ctx context.Context) error {
 	p.blind = err
 	p.mu.Unlock()
 	if err != nil && rankenv.StoresUndumpable(p.cfg.Spec.Env) {
-		_, err = p.Files(ctx, witness.Order{Op: witness.Intercept})
-		return err
+		return handlers.Client{Init: p}.Intercept(ctx, nil)
 	}
 	return nil
 }
@@ -89,9 +88,21 @@ func (p *Processes) Files(ctx context.Context, o witness.Order) (witness.Answer,
 	p.mu.Lock()
 	err = p.blind
 	p.mu.Unlock()
-	if err != nil && !slices.Contains([]witness.Op{witness.Intercept, witness.WatchUDP, witness.Show, witness.Swap, witness.Take, witness.Histories}, o.Op) { // these need no journal
+	if err != nil {
 		return witness.Answer{}, err
 	}
 	a, err := init.Files(ctx, o)
 	return a, initFailure(err)
+}
+
+// Ask implements witness.Asker, for a handlers.Client.
+//
+// Expected errors: ErrGone.
+func (p *Processes) Ask(ctx context.Context, question []byte) ([]byte, error) {
+	init, err := p.client()
+	if err != nil {
+		return nil, err
+	}
+	answer, err := init.Ask(ctx, question)
+	return answer, initFailure(err)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/engine"
 	"github.com/lampause/lampause/engine/callbacks"
+	"github.com/lampause/lampause/engine/handlers"
 	"github.com/lampause/lampause/engine/pid1"
 	"github.com/lampause/lampause/engine/restart"
 	"github.com/lampause/lampause/engine/undo"
@@ -23,6 +24,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
+	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/scratch"
 	"github.com/lampause/lampause/process/socket"
@@ -57,6 +59,7 @@ type Rank struct {
 type Processes interface {
 	Start(ctx context.Context, spec pid1.Spec, files ...*os.File) (pid1.Process, error)
 	SetClocks(ctx context.Context, to pid1.Clocks) (note string, err error)
+	witness.Asker
 	InitPID() int
 	Strays() ([]int, error)
 	Moved(r job.Rank, affinity []uint64) []uint64 // translates an affinity to this node
@@ -107,7 +110,7 @@ func New(cfg Config) (*Engine, error) {
 		sharedDir = func() string { return journal.SharedDir(files) }
 	}
 	e := &Engine{cfg: cfg, images: images, standby: newStandby(&cfg, images)}
-	identities := &undo.Identities{Files: cfg.Journal.Files, Witness: cfg.Journal.Witness}
+	identities := &undo.Identities{Files: cfg.Journal.Files}
 	e.session = engine.New(engine.Config{
 		Pod: pause.Config{
 			Job: p.Job, Pod: p.Placement.Pod, Node: p.Node, Incarnation: p.Incarnation,
@@ -118,7 +121,7 @@ func New(cfg Config) (*Engine, error) {
 			Fatal: true, // else they run until pod-init has died too, perhaps without a lease
 		},
 		Unattended: true, Ranks: func() ([]pause.Rank, []pause.External, error) { return listRunning(cfg.Ranks()) }, Init: cfg.Processes.InitPID,
-		Files: cfg.Journal.Files, Journal: cfg.Journal, Identities: identities.Restore, Callbacks: cfg.Callbacks,
+		Handlers: handlers.Client{Init: cfg.Processes}, Files: cfg.Journal.Files, Journal: cfg.Journal, Identities: identities.Restore, Callbacks: cfg.Callbacks,
 	})
 	return e, nil
 }
