@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
@@ -166,10 +167,10 @@ func (a *Actor) update(at At) {
 // patch writes or truncates at a random offset, so most files get too large to be copied whole.
 func (a *Actor) patch(f *os.File) {
 	defer a.lock(f)()
-	block := a.j.cfg.Block
-	at, b := a.rnd.Int64N(3*fewBlocks*block), bytes.Repeat([]byte{byte(a.rnd.UintN(256))}, 1+a.rnd.IntN(int(4*block))) //nolint:gosec // a byte
+	block := a.j.Config.Block
+	at, b := a.rnd.Int64N(3*record.FewBlocks*block), bytes.Repeat([]byte{byte(a.rnd.UintN(256))}, 1+a.rnd.IntN(int(4*block))) //nolint:gosec // a byte
 	if a.rnd.IntN(10) == 0 {
-		if a.announce(f, at, ToEnd) {
+		if a.announce(f, at, record.ToEnd) {
 			_ = f.Truncate(at)
 		}
 	} else if a.announce(f, at, int64(len(b))) {

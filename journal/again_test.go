@@ -30,7 +30,7 @@ func TestInRemovedDirectory(t *testing.T) {
 			if p, err := vfs.PathOf(fd); err != nil || p != filepath.Join(r.dir, "d")+" (deleted)" {
 				t.Errorf("the directory is %q: %v", p, err)
 			}
-			out, err := r.j.Open(At{fd, "../result"}, unix.O_CREAT|unix.O_WRONLY, 0o644)
+			out, err := r.j.Open(At{Dir: fd, Name: "../result"}, unix.O_CREAT|unix.O_WRONLY, 0o644)
 			r.ok(err)
 			r.ok(unix.Close(out))
 			if _, err := os.Stat(filepath.Join(r.dir, "result")); err != nil {

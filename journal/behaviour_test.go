@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/record"
 )
 
 // TestOneNodePlays has two nodes return with one claim, and then with another.
@@ -26,7 +27,7 @@ func TestOneNodePlays(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range steps {
 		j := journalOf(t, r.dir)
-		j.env.Disk.Before = func(op string) error {
+		j.Env.Disk.Before = func(op string) error {
 			if op == "rename" {
 				steps[i]++
 			}
@@ -36,7 +37,7 @@ func TestOneNodePlays(t *testing.T) {
 			if _, err := j.Back(context.Background(), 1, "x"); err != nil {
 				t.Error(err)
 			}
-			j.wg.Wait()
+			j.AwaitBackground()
 		})
 	}
 	wg.Wait()
@@ -74,12 +75,12 @@ func TestSameClaim(t *testing.T) {
 	r.begin(1)
 	want := snapshot(t, r.dir)
 	r.unlink("a")
-	r.j.env.Disk.Before = killAt(8)
+	r.j.Env.Disk.Before = killAt(8)
 	for range 2 {
 		if _, err := r.j.Back(t.Context(), 1, "a"); !errors.Is(err, errKilled) {
 			t.Fatal(err)
 		}
-		r.j.env.Disk.Before = nil
+		r.j.Env.Disk.Before = nil
 	}
 	r.back(1, "b")
 	same(t, want, snapshot(t, r.dir))
@@ -93,9 +94,9 @@ func TestFormerLife(t *testing.T) {
 	r.j = journalOf(t, r.dir, local)
 	r.create("a", "a")
 	r.begin(1)
-	here := slices.IndexFunc(r.j.volumes, func(v *volume) bool { return v.store.Covers(local) })
-	away := r.j.volumes[1-here]
-	r.ok(away.begin(t.Context(), 2, r.j.stores))
+	here := slices.IndexFunc(r.j.Volumes, func(v *record.Volume) bool { return v.Store.Covers(local) })
+	away := r.j.Volumes[1-here]
+	r.ok(away.Begin(t.Context(), 2, r.j.Stores))
 	want := snapshot(t, r.dir)
 	r.unlink("a")
 	r.ok(os.WriteFile(filepath.Join(local, "b"), nil, 0o600))
@@ -104,7 +105,7 @@ func TestFormerLife(t *testing.T) {
 		t.Errorf("notes: %q", notes)
 	}
 	same(t, want, snapshot(t, r.dir))
-	if all, err := r.j.volumes[here].store.Epochs(); err != nil || len(all) > 0 {
+	if all, err := r.j.Volumes[here].Store.Epochs(); err != nil || len(all) > 0 {
 		t.Errorf("what was noted in the former life is still there: %d %v", all, err)
 	}
 }
@@ -113,8 +114,8 @@ func TestFormerLife(t *testing.T) {
 func TestWriters(t *testing.T) {
 	for _, remote := range []bool{false, true} {
 		r := newRig(t)
-		r.j.volumes[0].store.Remote = remote
-		large := strings.Repeat("x", largestAtEpoch+1)
+		r.j.Volumes[0].Store.Remote = remote
+		large := strings.Repeat("x", record.LargestAtEpoch+1)
 		var open []*os.File
 		var w []Writer
 		for _, f := range []struct {
@@ -183,7 +184,7 @@ func TestBorder(t *testing.T) {
 		}
 		same(t, want, got)
 	}
-	if _, err := r.j.Open(At{unix.AT_FDCWD, filepath.Join(parent, "other")}, unix.O_CREAT|unix.O_WRONLY, 0o644); !errors.Is(err, ErrOutside) {
+	if _, err := r.j.Open(At{Dir: unix.AT_FDCWD, Name: filepath.Join(parent, "other")}, unix.O_CREAT|unix.O_WRONLY, 0o644); !errors.Is(err, record.ErrOutside) {
 		t.Errorf("a file outside: %v", err)
 	}
 }
@@ -220,10 +221,10 @@ func TestRemovedDirectory(t *testing.T) {
 	r.ok(err)
 	defer func() { _ = unix.Close(fd) }()
 	r.rmdir("d")
-	if _, err := r.j.Open(At{fd, "a"}, unix.O_CREAT|unix.O_WRONLY, 0o644); !errors.Is(err, unix.ENOENT) {
+	if _, err := r.j.Open(At{Dir: fd, Name: "a"}, unix.O_CREAT|unix.O_WRONLY, 0o644); !errors.Is(err, unix.ENOENT) {
 		t.Errorf("a new file in it: %v", err)
 	}
-	if err := r.j.Mkdir(At{fd, "a"}, 0o755); !errors.Is(err, unix.ENOENT) {
+	if err := r.j.Mkdir(At{Dir: fd, Name: "a"}, 0o755); !errors.Is(err, unix.ENOENT) {
 		t.Errorf("a new directory in it: %v", err)
 	}
 }
@@ -264,7 +265,7 @@ func TestSeveralDirectories(t *testing.T) {
 	}
 	r := &rig{t, parent, journalOf(t, dirs...)}
 	r.j.WatchCloses(func() []Writer { return nil }) // so that nothing is set aside in parent
-	if n := len(r.j.volumes); n != 1 {
+	if n := len(r.j.Volumes); n != 1 {
 		t.Fatalf("%d places", n)
 	}
 	r.create("x/a", "a")
@@ -281,10 +282,10 @@ func TestJournalsRemoved(t *testing.T) {
 	r := newRig(t)
 	r.create("a", "a")
 	r.begin(1)
-	r.ok(os.RemoveAll(r.j.volumes[0].store.Place.Path))
+	r.ok(os.RemoveAll(r.j.Volumes[0].Store.Place.Path))
 	r.create("b", "b")
 	r.unlink("a")
-	r.j.volumes[0].forget()
+	r.j.Volumes[0].Forget()
 	r.create("c", "c")
 	notes, err := r.j.Begin(t.Context(), 2, 0, nil)
 	if err != nil || len(notes) == 0 {
@@ -307,7 +308,7 @@ func TestNoExchange(t *testing.T) {
 	r.mkdir("d")
 	r.begin(1)
 	want := snapshot(t, r.dir)
-	r.j.env.Disk.Before = func(op string) error {
+	r.j.Env.Disk.Before = func(op string) error {
 		if op == "exchange" {
 			return unix.EINVAL
 		}

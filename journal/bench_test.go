@@ -21,8 +21,8 @@ func BenchmarkCalls(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer func() { _ = j.Close() }()
-	name := At{unix.AT_FDCWD, filepath.Join(dir, "file")}
-	tmp := At{unix.AT_FDCWD, filepath.Join(dir, "file.tmp")}
+	name := At{Dir: unix.AT_FDCWD, Name: filepath.Join(dir, "file")}
+	tmp := At{Dir: unix.AT_FDCWD, Name: filepath.Join(dir, "file.tmp")}
 	if err := os.WriteFile(name.Name, []byte("text"), 0o600); err != nil {
 		b.Fatal(err)
 	}
@@ -61,12 +61,12 @@ func BenchmarkCalls(b *testing.B) {
 			}
 		})
 		b.Run("create in a new directory/"+way, func(b *testing.B) {
-			sub := At{unix.AT_FDCWD, filepath.Join(dir, way)}
+			sub := At{Dir: unix.AT_FDCWD, Name: filepath.Join(dir, way)}
 			if err := j.Mkdir(sub, 0o700); err != nil && !errors.Is(err, unix.EEXIST) {
 				b.Fatal(err)
 			}
 			for i := 0; b.Loop(); i++ {
-				open(b, noted, At{unix.AT_FDCWD, fmt.Sprintf("%s/%d.%d", sub.Name, b.N, i)}, unix.O_WRONLY|unix.O_CREAT)
+				open(b, noted, At{Dir: unix.AT_FDCWD, Name: fmt.Sprintf("%s/%d.%d", sub.Name, b.N, i)}, unix.O_WRONLY|unix.O_CREAT)
 			}
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/test/progtest"
 )
@@ -32,7 +33,7 @@ type updated struct {
 func (r *rig) update(name string) updated {
 	r.Helper()
 	fd, announce, err := r.j.OpenAnnounced(r.at(name), unix.O_RDWR, 0)
-	if err != nil || announce != r.j.volumes[0].store.Cloneless.Load() {
+	if err != nil || announce != r.j.Volumes[0].Store.Cloneless.Load() {
 		r.Fatalf("open %s: %t, %v", name, announce, err)
 	}
 	r.Cleanup(func() { _ = unix.Close(fd) })
@@ -55,7 +56,7 @@ func (u updated) write(at int64, text string) {
 
 func (u updated) cut(at int64) {
 	u.r.Helper()
-	u.note(at, ToEnd)
+	u.note(at, record.ToEnd)
 	u.r.ok(unix.Ftruncate(u.fd, at))
 }
 
@@ -65,8 +66,8 @@ func (u updated) writer() Writer {
 
 // room returns how much of the disk the files of the journals take.
 func (r *rig) room() int64 {
-	r.j.wg.Wait()
-	return progtest.Room(r.j.volumes[0].store.Place.Path)
+	r.j.AwaitBackground()
+	return progtest.Room(r.j.Volumes[0].Store.Place.Path)
 }
 
 // silently goes back, and wants nothing named.
@@ -80,9 +81,9 @@ func (r *rig) silently(e uint64, claim string, want map[string]string) {
 
 // realBlocks gives the rig the blocks that jobs have, and no copies of large files.
 func (r *rig) realBlocks() {
-	r.j.volumes[0].store.Cloneless.Store(true) // whatever the file system of the test can
-	r.j.cfg = Config{Dirs: r.j.cfg.Dirs, Key: r.j.cfg.Key, Largest: 1 << 20}.filled()
-	r.j.env.Largest, r.j.env.Block = r.j.cfg.Largest, r.j.cfg.Block
+	r.j.Volumes[0].Store.Cloneless.Store(true) // whatever the file system of the test can
+	r.j.Config = Config{Dirs: r.j.Config.Dirs, Key: r.j.Config.Key, Largest: 1 << 20}.Filled()
+	r.j.Env.Largest, r.j.Env.Block = r.j.Config.Largest, r.j.Config.Block
 }
 
 // TestCostsWhatChanges is a file that stays open over several epochs, and another node that
@@ -96,7 +97,7 @@ func TestCostsWhatChanges(t *testing.T) {
 		var open []updated
 		for _, node := range []*rig{r, other} {
 			node.realBlocks()
-			node.j.volumes[0].store.Remote = remote
+			node.j.Volumes[0].Store.Remote = remote
 			open = append(open, node.update("a"))
 		}
 		var want []map[string]string
@@ -130,14 +131,14 @@ func TestBlocksAstray(t *testing.T) {
 		"replaced": func(r *rig) { r.create("b", "new"); r.rename("b", "a") },
 		"with a name that nobody knows": func(r *rig) { // as NFS clients give, until the file is closed
 			r.ok(os.Link(r.dir+"/a", r.dir+"/../hidden"))
-			r.j.volumes[0].store.Remote = true
+			r.j.Volumes[0].Store.Remote = true
 			r.unlink("a")
 		},
 		"outside": func(r *rig) { r.rename("a", "../a") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
-			r.j.cfg.Follow = true
+			r.j.Config.Follow = true
 			r.create("a", noise(4000))
 			f := r.update("a")
 			r.begin(1, f.writer())
@@ -164,13 +165,13 @@ func TestNamelessAndUnseen(t *testing.T) {
 	r.begin(1, Writer{File: procfs.OwnFD(f.fd), Update: true})
 	want := snapshot(t, r.dir)
 	r.ok(os.Link(r.dir+"/a", r.dir+"/../hidden"))
-	r.j.volumes[0].store.Remote = true
+	r.j.Volumes[0].Store.Remote = true
 	r.unlink("a")
 	r.begin(2, f.writer())
 	_, err := unix.Pwrite(f.fd, []byte("unseen"), 0)
 	r.ok(err)
 	r.ok(os.Remove(r.dir + "/../hidden"))
-	r.j.volumes[0].store.Remote = false
+	r.j.Volumes[0].Store.Remote = false
 	r.silently(1, "a", want)
 }
 
@@ -205,7 +206,7 @@ func TestBlocksNamed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
 			r.realBlocks()
-			r.create("a", noise(largestAtEpoch+1))
+			r.create("a", noise(record.LargestAtEpoch+1))
 			f := r.update("a")
 			r.begin(1, f.writer())
 			f.write(2<<20, "announced")
@@ -222,18 +223,18 @@ func TestBlocksNamed(t *testing.T) {
 func TestNoRoomForBlocks(t *testing.T) {
 	r := newRig(t)
 	r.realBlocks()
-	r.create("a", noise(largestAtEpoch+1))
+	r.create("a", noise(record.LargestAtEpoch+1))
 	f := r.update("a")
 	r.begin(1, f.writer())
 	f.write(0, "kept")
-	r.j.env.Disk.Before = func(op string) error {
+	r.j.Env.Disk.Before = func(op string) error {
 		if op == "write" {
 			return unix.ENOSPC
 		}
 		return nil
 	}
 	f.write(1<<20, "not kept")
-	r.j.env.Disk.Before = nil
+	r.j.Env.Disk.Before = nil
 	f.write(2<<20, "nor this")
 	if got := r.room(); got >= 64<<10 {
 		t.Errorf("the journal takes %d bytes", got)
@@ -256,8 +257,8 @@ func TestBlocksGiveRoomBack(t *testing.T) {
 	f := r.update("a")
 	r.begin(1, f.writer())
 	f.write(0, strings.Repeat("x", 19<<20))
-	r.j.volumes[0].store.Space.Ease()
-	if got, told := r.room(), r.j.volumes[0].store.Report.Take(); got >= 64<<10 || len(told) != 1 || !strings.Contains(told[0], "/work/a could not be kept") {
+	r.j.Volumes[0].Store.Space.Ease()
+	if got, told := r.room(), r.j.Volumes[0].Store.Report.Take(); got >= 64<<10 || len(told) != 1 || !strings.Contains(told[0], "/work/a could not be kept") {
 		t.Errorf("the journal takes %d bytes: %q", got, told)
 	}
 }
@@ -268,12 +269,12 @@ func TestKilledOverABlock(t *testing.T) {
 		r := newRig(t)
 		r.create("a", noise(4000))
 		dying := &rig{t, r.dir, journalOf(t, r.dir)}
-		dying.j.volumes[0].store.Remote = true
+		dying.j.Volumes[0].Store.Remote = true
 		f, g := r.update("a"), dying.update("a")
 		r.begin(1, f.writer())
 		want := snapshot(t, r.dir)
 		kill := killAt(at)
-		dying.j.env.Disk.Before = func(op string) error { err := kill(op); killed = err != nil; return err }
+		dying.j.Env.Disk.Before = func(op string) error { err := kill(op); killed = err != nil; return err }
 		_ = dying.j.NoteWrite(g.fd, 240, 40) // its program dies with it
 		f.write(230, noise(100))
 		r.silently(1, "a", want)
@@ -283,12 +284,12 @@ func TestKilledOverABlock(t *testing.T) {
 // A node that has stalled may save a block after another one has let it be overwritten.
 func TestExpiredLeaseOverABlock(t *testing.T) {
 	r := newRig(t)
-	r.j.volumes[0].store.Cloneless.Store(true)
+	r.j.Volumes[0].Store.Cloneless.Store(true)
 	r.create("a", noise(4000))
 	f := r.update("a")
 	r.begin(1, f.writer())
-	locks := filepath.Join(r.j.volumes[0].store.Place.Path, store.EpochName(1), store.Copying, "*.lock")
-	r.j.env.Disk.Before = func(string) error {
+	locks := filepath.Join(r.j.Volumes[0].Store.Place.Path, store.EpochName(1), store.Copying, "*.lock")
+	r.j.Env.Disk.Before = func(string) error {
 		all, _ := filepath.Glob(locks)
 		for _, lock := range all {
 			r.ok(os.Remove(lock))
@@ -296,7 +297,7 @@ func TestExpiredLeaseOverABlock(t *testing.T) {
 		return nil
 	}
 	f.write(240, "changed")
-	if notes := r.back(1, "a"); !strings.Contains(strings.Join(notes, "\n"), "/a could not be kept: "+errLeaseExpired.Error()) {
+	if notes := r.back(1, "a"); !strings.Contains(strings.Join(notes, "\n"), "/a could not be kept: "+record.ErrLeaseExpired.Error()) {
 		t.Errorf("notes %q", notes)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/test/tier"
 )
@@ -74,12 +75,12 @@ func TestManyNames(t *testing.T) {
 
 // TestCopiesAtAnEpoch: files whose writes are not announced are rolled back as far as the budget goes, and named beyond it.
 func TestCopiesAtAnEpoch(t *testing.T) {
-	const fit = allAtEpoch/largestAtEpoch + 1
+	const fit = record.AllAtEpoch/record.LargestAtEpoch + 1
 	for _, count := range []int{fit, fit + 1} {
-		r := startJob(t, Config{Dirs: []string{t.TempDir()}, Key: strconv.Itoa(count), Largest: largestAtEpoch})
+		r := startJob(t, Config{Dirs: []string{t.TempDir()}, Key: strconv.Itoa(count), Largest: record.LargestAtEpoch})
 		for i := range count {
 			f := r.hold(strconv.Itoa(i), unix.O_RDWR|unix.O_CREAT)
-			r.write(f, strings.Repeat("o", largestAtEpoch))
+			r.write(f, strings.Repeat("o", record.LargestAtEpoch))
 		}
 		writers := r.writers()
 		for i := range writers {
@@ -113,7 +114,7 @@ func TestRefusedCopyLeavesTheBudget(t *testing.T) {
 	for _, size := range []int64{1, files + 1} {
 		wg.Go(func() {
 			for range files {
-				take(&budget, size)
+				record.Take(&budget, size)
 			}
 		})
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal/internal/call"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
@@ -53,7 +54,7 @@ func (c *self) Resolve(n call.Name, follow bool) (_ call.Name, err error) {
 	return n, unix.ELOOP
 }
 
-func (a At) name() call.Name { return call.Name{Dir: a.Dir, Path: a.Name} }
+func callName(a At) call.Name { return call.Name{Dir: a.Dir, Path: a.Name} }
 
 // do records a call and makes it, if it concerns a covered file.
 func (j *Journal) do(c *self, in call.Intent, make func(call.Result) error) error {
@@ -63,20 +64,19 @@ func (j *Journal) do(c *self, in call.Intent, make func(call.Result) error) erro
 		}
 	}()
 	in.Caller = c
-	p := &preparation{j: j, in: in, coveredOnly: true}
-	err := p.run()
-	defer p.res.Finish()
+	res, err := j.PrepareCovered(in)
+	defer res.Finish()
 	switch {
 	case err != nil:
 		return err
-	case p.res.Answered && p.res.Errno != 0:
-		return p.res.Errno
-	case p.res.Answered:
+	case res.Answered && res.Errno != 0:
+		return res.Errno
+	case res.Answered:
 		return nil
-	case !p.res.Covered:
-		return ErrOutside
+	case !res.Covered:
+		return record.ErrOutside
 	}
-	return make(p.res)
+	return make(res)
 }
 
 // byName is do for a call that takes paths, and is valid apart from them.
@@ -109,12 +109,12 @@ func (j *Journal) OpenAnnounced(at At, flags int, mode uint32) (fd int, announce
 
 // open clears announce where announcing gains nothing.
 func (j *Journal) open(at At, flags int, mode uint32, announce *bool) (int, error) {
-	in := call.Intent{Op: call.Open, Name: at.name(), Flags: flags, Follow: call.Follows(flags)}
+	in := call.Intent{Op: call.Open, Name: callName(at), Flags: flags, Follow: call.Follows(flags)}
 	var st unix.Stat_t
 	special := in.Follow && unix.Fstatat(at.Dir, at.Name, &st, 0) == nil && st.Mode&unix.S_IFMT != unix.S_IFREG
 	mayBlock := special && st.Mode&unix.S_IFMT != unix.S_IFSOCK && (st.Mode&unix.S_IFMT != unix.S_IFIFO || flags&unix.O_NONBLOCK == 0)
 	if !call.Changes(flags) || mayBlock || at.Name == "" || len(at.Name) >= unix.PathMax {
-		return -1, ErrOutside
+		return -1, record.ErrOutside
 	}
 	fd := -1
 	err := j.do(&self{trusts: true, announces: *announce}, in, func(res call.Result) (err error) {
@@ -124,21 +124,8 @@ func (j *Journal) open(at At, flags int, mode uint32, announce *bool) (int, erro
 		fd, err = openFile(at.Dir, at.Name, flags, mode)
 		return err
 	})
-	*announce = *announce && err == nil && !special && j.needsBlocks(fd) // a new file may be large at the next epoch
+	*announce = *announce && err == nil && !special && j.NeedsBlocks(fd) // a new file may be large at the next epoch
 	return fd, err
-}
-
-// needsBlocks is Volume.NeedsBlocks for the volume of an open file.
-func (j *Journal) needsBlocks(fd int) bool {
-	_, mount, _ := vfs.Identify(fd, "") // else it has none
-	j.mu.RLock()
-	defer j.mu.RUnlock()
-	for _, v := range j.volumes {
-		if v.store.Reaches(mount) {
-			return v.store.NeedsBlocks()
-		}
-	}
-	return false
 }
 
 // openFile opens a file for the program. O_CLOEXEC would show in its flags.
@@ -153,7 +140,7 @@ func openFile(dir int, name string, flags int, mode uint32) (int, error) {
 }
 
 func (j *Journal) makeName(at At, kind uint32, valid bool, make func() error) error {
-	return j.byName(call.Intent{Op: call.Make, Name: at.name(), Flags: int(kind)}, valid, make)
+	return j.byName(call.Intent{Op: call.Make, Name: callName(at), Flags: int(kind)}, valid, make)
 }
 
 // Mkdir is mkdirat(2).
@@ -168,13 +155,13 @@ func (j *Journal) Symlink(target string, at At) error {
 
 // Unlink is unlinkat(2), with AT_REMOVEDIR rmdir(2), too.
 func (j *Journal) Unlink(at At, flags int) error {
-	in := call.Intent{Op: call.Unlink, Name: at.name(), Flags: flags}
+	in := call.Intent{Op: call.Unlink, Name: callName(at), Flags: flags}
 	return j.byName(in, flags&^unix.AT_REMOVEDIR == 0, func() error { return unix.Unlinkat(at.Dir, at.Name, flags) })
 }
 
 // Rename is renameat2(2).
 func (j *Journal) Rename(from, to At, flags uint) error {
-	in := call.Intent{Op: call.Rename, Name: from.name(), To: to.name(), Flags: int(flags &^ unix.RENAME_WHITEOUT)}
+	in := call.Intent{Op: call.Rename, Name: callName(from), To: callName(to), Flags: int(flags &^ unix.RENAME_WHITEOUT)}
 	return j.byName(in, call.ValidRename(int(flags)), func() error { return unix.Renameat2(from.Dir, from.Name, to.Dir, to.Name, flags) })
 }
 
@@ -183,13 +170,13 @@ func (j *Journal) Link(from, to At, flags int) error {
 	if from.Name == "" && flags&unix.AT_EMPTY_PATH != 0 {
 		from, flags = At{Dir: unix.AT_FDCWD, Name: procfs.OwnFD(from.Dir)}, unix.AT_SYMLINK_FOLLOW
 	}
-	in := call.Intent{Op: call.Link, Name: from.name(), To: to.name(), Follow: flags&unix.AT_SYMLINK_FOLLOW != 0}
+	in := call.Intent{Op: call.Link, Name: callName(from), To: callName(to), Follow: flags&unix.AT_SYMLINK_FOLLOW != 0}
 	return j.byName(in, true, func() error { return unix.Linkat(from.Dir, from.Name, to.Dir, to.Name, flags&^unix.AT_EMPTY_PATH) })
 }
 
 // onFile is byName for a call on the file that a name leads to.
 func (j *Journal) onFile(op call.Op, at At, flags int, make func() error) error {
-	return j.byName(call.Intent{Op: op, Name: at.name(), Follow: flags&unix.AT_SYMLINK_NOFOLLOW == 0}, true, make)
+	return j.byName(call.Intent{Op: op, Name: callName(at), Follow: flags&unix.AT_SYMLINK_NOFOLLOW == 0}, true, make)
 }
 
 // Chmod is fchmodat2(2).

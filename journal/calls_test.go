@@ -9,19 +9,20 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/journal/internal/call"
 	"github.com/lampause/lampause/journal/internal/outside"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // The calls that tests make, beside those of an Actor.
 
 const (
-	OutsideReplace = OutsideChange(outside.OpReplace) // empty the file, or put a new one at the name
-	OutsideRemove  = OutsideChange(outside.OpRemove)
-	OutsideMove    = OutsideChange(outside.OpMove)
+	OutsideReplace = record.OutsideChange(outside.OpReplace) // empty the file, or put a new one at the name
+	OutsideRemove  = record.OutsideChange(outside.OpRemove)
+	OutsideMove    = record.OutsideChange(outside.OpMove)
 )
 
-// file is the name for calls that take no directory.
-func (a At) file() string {
+// pathAt is the name for calls that take no directory.
+func pathAt(a At) string {
 	if a.Dir == unix.AT_FDCWD || a.Name == "" || a.Name[0] == '/' {
 		return a.Name
 	}
@@ -36,8 +37,8 @@ func (j *Journal) Mknod(at At, mode uint32, dev int) error {
 
 // Truncate is truncate(2). Files behind descriptors: see NoteFile.
 func (j *Journal) Truncate(at At, size int64) error {
-	in := call.Intent{Op: call.Overwrite, Name: at.name(), Follow: true, From: size}
-	return j.byName(in, size >= 0, func() error { return unix.Truncate(at.file(), size) })
+	in := call.Intent{Op: call.Overwrite, Name: callName(at), Follow: true, From: size}
+	return j.byName(in, size >= 0, func() error { return unix.Truncate(pathAt(at), size) })
 }
 
 // Utimes is utimensat(2): the times of last access and change, nil for now.
@@ -52,7 +53,7 @@ func (j *Journal) Setxattr(at At, name string, value []byte, flags, atFlags int)
 	if atFlags&unix.AT_SYMLINK_NOFOLLOW != 0 {
 		set = unix.Lsetxattr
 	}
-	return j.onFile(call.Permissions, at, atFlags, func() error { return set(at.file(), name, value, flags) })
+	return j.onFile(call.Permissions, at, atFlags, func() error { return set(pathAt(at), name, value, flags) })
 }
 
 // Change is what a program is about to do by itself.
@@ -74,9 +75,9 @@ const (
 // Expected errors: ErrOutside, and those of a look-up.
 func (j *Journal) Note(at At, c Change) error {
 	if at.Name == "" {
-		return ErrOutside
+		return record.ErrOutside
 	}
-	return j.note(at.name(), c)
+	return j.note(callName(at), c)
 }
 
 // NoteFile records the state of the file behind a descriptor, for a call on the descriptor that the
@@ -108,10 +109,9 @@ func (j *Journal) note(n call.Name, c Change) (err error) {
 //
 // Expected errors: ErrOutside, when the program is to make the call itself; those of openat(2).
 func (j *Journal) OpenOutside(at At, name string, flags int, mode uint32, announce bool) (int, error) {
-	j.mu.RLock()
-	defer j.mu.RUnlock()
-	if !j.noteOutside(name, outside.Change{Op: outside.OpOpen, Flags: flags}) || !announce && !call.Exclusive(flags) {
-		return -1, ErrOutside
+	defer j.Share()()
+	if !j.LogChange(name, outside.Change{Op: outside.OpOpen, Flags: flags}) || !announce && !call.Exclusive(flags) {
+		return -1, record.ErrOutside
 	}
 	return openFile(at.Dir, at.Name, flags, mode)
 }
@@ -121,10 +121,10 @@ func (j *Journal) OpenOutside(at At, name string, flags int, mode uint32, announ
 // Expected errors: ErrOutside, when the program is to make the call itself; those of call.
 func (j *Journal) MakeOutside(name string, call func() error) error {
 	if !j.LogsOutside(name) {
-		return ErrOutside
+		return record.ErrOutside
 	}
 	if _, err := os.Lstat(name); vfs.Absent(err) {
-		j.NoteOutside(name, OutsideChange(outside.OpMade))
+		j.NoteOutside(name, record.OutsideChange(outside.OpMade))
 	}
 	return call()
 }
@@ -132,9 +132,9 @@ func (j *Journal) MakeOutside(name string, call func() error) error {
 // MkdirOutside is MakeOutside for Mkdir.
 func (j *Journal) MkdirOutside(at At, name string, mode uint32) error {
 	f, _ := vfs.Look(at.Dir, at.Name) // else it is of no kind
-	j.mu.RLock()
-	reused := j.LogsOutside(name) && f.Is(unix.S_IFDIR) && j.takeLeftover(f.ID, func() bool { return true })
-	if j.mu.RUnlock(); reused {
+	release := j.Share()
+	reused := j.LogsOutside(name) && f.Is(unix.S_IFDIR) && j.TakeLeftover(f.ID, func() bool { return true })
+	if release(); reused {
 		return nil
 	}
 	return j.MakeOutside(name, func() error { return unix.Mkdirat(at.Dir, at.Name, mode) })

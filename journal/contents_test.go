@@ -12,15 +12,15 @@ import (
 // whileCopying calls meanwhile in the middle of the first copy that change makes.
 func (r *rig) whileCopying(change, meanwhile func()) {
 	var copying atomic.Bool
-	r.j.volumes[0].store.Cloneless.Store(true)
-	r.j.env.Disk.Before = func(op string) error {
+	r.j.Volumes[0].Store.Cloneless.Store(true)
+	r.j.Env.Disk.Before = func(op string) error {
 		if op == "create" && copying.CompareAndSwap(false, true) {
 			meanwhile()
 		}
 		return nil
 	}
 	change()
-	if r.j.env.Disk.Before = nil; !copying.Load() {
+	if r.j.Env.Disk.Before = nil; !copying.Load() {
 		r.Error("nothing was copied")
 	}
 }
@@ -33,10 +33,10 @@ func TestOpenedByAllRanks(t *testing.T) {
 	r.create("large", "contents")
 	r.begin(1)
 	want := snapshot(t, r.dir)
-	r.j.env.Quick, other.j.env.Quick = 0, 0
+	r.j.Env.Quick, other.j.Env.Quick = 0, 0
 	r.mkdir("first")
 	r.ok(r.j.Chmod(r.at("large"), 0o600, 0))
-	r.j.volumes[0].store.NeedsBlocks()
+	r.j.Volumes[0].Store.NeedsBlocks()
 	done := make(chan struct{})
 	r.whileCopying(func() { r.patch("large", "x") }, func() {
 		go func() {
@@ -67,7 +67,7 @@ func TestRemovedAndCut(t *testing.T) {
 	r.begin(1)
 	want := snapshot(t, r.dir)
 	r.unlink("a")
-	r.j.env.Quick = 0
+	r.j.Env.Quick = 0
 	r.whileCopying(func() { r.ok(r.j.NoteFile(fd, Contents)) }, func() { r.mkdir("other") })
 	r.ok(unix.Ftruncate(fd, 0))
 	r.back(1, "a")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/internal/files/scratchdir"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
@@ -25,7 +26,7 @@ func withTemp(t *testing.T, base string, alone bool) (r *rig, temp func(string) 
 	if r = newRig(t); alone {
 		r.beAlone()
 	}
-	r.j.cfg.Follow = true
+	r.j.Config.Follow = true
 	dir := filepath.Join(t.TempDir(), base)
 	r.ok(os.Mkdir(dir, 0o700))
 	r.mkdir("in")
@@ -47,7 +48,7 @@ func (r *rig) move(from, to string) {
 // backAgain is silently for epoch 1, and for files that may have been recreated.
 func (r *rig) backAgain(claim, temp string, want map[string]string) {
 	r.Helper()
-	if found, err := Conflicts(r.j.cfg, 1); err != nil || len(found) > 0 {
+	if found, err := Conflicts(r.j.Config, 1); err != nil || len(found) > 0 {
 		r.Errorf("conflicts %v, %v", found, err)
 	}
 	if notes := r.back(1, claim); len(notes) > 0 {
@@ -127,7 +128,7 @@ func TestResultsMovedFromTemporarySpace(t *testing.T) {
 			r.ok(os.RemoveAll(temp("")))
 		}
 		r.backAgain("a", temp(""), want)
-		items, err := aside.ListAll(AsideDirs(r.j.cfg))
+		items, err := aside.ListAll(AsideDirs(r.j.Config))
 		if err != nil || len(items) != c.setAside {
 			t.Errorf("%+v: set aside %v, %v", c, items, err)
 		}
@@ -136,8 +137,8 @@ func TestResultsMovedFromTemporarySpace(t *testing.T) {
 
 func TestInputThatCannotBeCopiedIsLinked(t *testing.T) {
 	r, temp := withTemp(t, privateTemp, true)
-	r.j.env.Largest = 1
-	r.j.volumes[0].store.Cloneless.Store(true)
+	r.j.Env.Largest = 1
+	r.j.Volumes[0].Store.Cloneless.Store(true)
 	r.begin(1)
 	r.move(r.at("file").Name, temp("file"))
 	r.ok(os.RemoveAll(temp("")))
@@ -160,7 +161,7 @@ func randomCrossing(r *rig, rng *rand.Rand, temp string) string {
 		return At{Dir: unix.AT_FDCWD, Name: name}
 	}
 	either := func(err error, plain func() error) error {
-		if errors.Is(err, ErrOutside) {
+		if errors.Is(err, record.ErrOutside) {
 			return plain()
 		}
 		return err
@@ -206,9 +207,9 @@ func TestRandomCrossings(t *testing.T) {
 			}
 			if rng.IntN(3) == 0 {
 				t.Log("killed")
-				r.j.env.Disk.Before = killAt(1 + rng.IntN(30))
+				r.j.Env.Disk.Before = killAt(1 + rng.IntN(30))
 				_, _ = r.j.Back(t.Context(), 1, "killed")
-				r.j.env.Disk.Before = nil
+				r.j.Env.Disk.Before = nil
 			}
 			r.backAgain("a", temp(""), want)
 		})
@@ -216,11 +217,11 @@ func TestRandomCrossings(t *testing.T) {
 }
 
 func TestOtherNameInTemporarySpace(t *testing.T) {
-	for _, copied := range []int64{0, copyBudget} {
+	for _, copied := range []int64{0, record.CopyBudget} {
 		r, temp := withTemp(t, privateTemp, true)
 		r.create("input", noise(2<<20))
 		r.begin(1)
-		r.j.volumes[0].inEpoch(func(e *epoch) { e.store.Copied.Store(copied) })
+		r.j.Volumes[0].InEpoch(func(e *record.Epoch) { e.Store.Copied.Store(copied) })
 		want := snapshot(t, r.dir)
 		r.ok(r.j.Link(r.at("input"), At{Dir: unix.AT_FDCWD, Name: temp("input")}, 0))
 		r.unlink("input")
@@ -252,7 +253,7 @@ func TestInputUpdatedInScratchSpace(t *testing.T) {
 	r.begin(1)
 	want, staged := snapshot(t, r.dir), filepath.Join(scratch, "input")
 	r.move(r.at("input").Name, staged)
-	if _, err := r.j.OpenOutside(At{Dir: unix.AT_FDCWD, Name: staged}, staged, unix.O_RDWR, 0, false); !errors.Is(err, ErrOutside) {
+	if _, err := r.j.OpenOutside(At{Dir: unix.AT_FDCWD, Name: staged}, staged, unix.O_RDWR, 0, false); !errors.Is(err, record.ErrOutside) {
 		t.Fatal(err)
 	}
 	r.ok(os.WriteFile(staged, []byte("new"), 0))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/record"
 )
 
 // leaveFree fills the disk of dir up to some free bytes.
@@ -63,7 +64,7 @@ func TestRefusalNamesEnoughRoom(t *testing.T) {
 			leaveFree(r, top, random.Int64N(1<<20))
 			notes, err := r.j.Back(t.Context(), 1, "full")
 			if refusal, ok := errors.AsType[*aside.RoomError](err); ok {
-				if refusals++; !aside.LacksRoom(CheckRoom(t.Context(), r.j.cfg, 1)) {
+				if refusals++; !aside.LacksRoom(CheckRoom(t.Context(), r.j.Config, 1)) {
 					t.Error("CheckRoom does not foresee the refusal")
 				}
 				same(t, crashed, snapshot(t, r.dir))
@@ -124,7 +125,7 @@ func TestRoomForRepeatedWork(t *testing.T) {
 	}
 	q.bytes = q.used().bytes + refusal.Bytes
 	r.back(1, "with room")
-	r.j.wg.Wait()
+	r.j.AwaitBackground()
 	if work(); q.bytes-q.used().bytes < free-64<<10 {
 		t.Errorf("%d bytes are left", q.bytes-q.used().bytes)
 	}
@@ -144,7 +145,7 @@ func TestDiskFillsDuringPlayback(t *testing.T) {
 		r.mkdir("new")
 		r.create("new/file", "text")
 		steps := 0
-		r.j.env.Disk.Before = func(op string) error {
+		r.j.Env.Disk.Before = func(op string) error {
 			if op == "unlink" || op == "rmdir" {
 				return nil
 			}
@@ -154,8 +155,8 @@ func TestDiskFillsDuringPlayback(t *testing.T) {
 			return nil
 		}
 		notes, err := r.j.Back(t.Context(), 1, "full")
-		r.j.wg.Wait()
-		if r.j.env.Disk.Before, stopped = nil, err != nil; len(notes) > 0 || stopped && !aside.LacksRoom(err) {
+		r.j.AwaitBackground()
+		if r.j.Env.Disk.Before, stopped = nil, err != nil; len(notes) > 0 || stopped && !aside.LacksRoom(err) {
 			t.Fatalf("step %d: %q, %v", at, notes, err)
 		}
 		r.silently(1, "with room", want)
@@ -165,7 +166,7 @@ func TestDiskFillsDuringPlayback(t *testing.T) {
 // A file that a later epoch could not restore is named by every rollback, although that epoch's journal is gone.
 func TestNotesOutliveTheirEpoch(t *testing.T) {
 	r := newRig(t)
-	r.j.env.AsideLimit = 1
+	r.j.Env.AsideLimit = 1
 	r.create("log", "first")
 	r.begin(1)
 	r.begin(2)
@@ -183,7 +184,7 @@ func TestNoRoomForFileOutside(t *testing.T) {
 	sizes := map[string]int{h.file.Name() + ".1": 10, h.file.Name() + ".2": 2 << 20}
 	for name, size := range sizes {
 		h.ok(os.WriteFile(name, []byte("old"), 0o600))
-		if _, err := h.j.OpenOutside(At{Dir: unix.AT_FDCWD, Name: name}, name, unix.O_WRONLY|unix.O_TRUNC, 0, false); !errors.Is(err, ErrOutside) {
+		if _, err := h.j.OpenOutside(At{Dir: unix.AT_FDCWD, Name: name}, name, unix.O_WRONLY|unix.O_TRUNC, 0, false); !errors.Is(err, record.ErrOutside) {
 			t.Fatal("the program does not make the call itself: ", err)
 		}
 		h.ok(os.WriteFile(name, []byte(noise(size)), 0o600))

@@ -7,6 +7,6 @@
 // node that comes later finds it there.
 //
 // The package knows neither processes nor the network. Package journal/witness intercepts the calls of a job, and has
-// [Journal.Prepare] record each before the program makes it. This package does the recording. The stored journals,
-// playback and the log of outside files are packages below journal/internal, which DESIGN.md lists.
+// Journal.Prepare record each before the program makes it. The recorder, the stored journals, playback and the
+// log of outside files are packages below journal/internal, which DESIGN.md lists.
 package journal

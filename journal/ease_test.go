@@ -21,16 +21,16 @@ import (
 // journal.
 func TestEaseTakesNothingFromOthers(t *testing.T) {
 	r := newRig(t)
-	other := journalOf(t, r.dir).volumes[0]
-	v, q := r.j.volumes[0], r.limit(r.j, 0, 0)
+	other := journalOf(t, r.dir).Volumes[0]
+	v, q := r.j.Volumes[0], r.limit(r.j, 0, 0)
 	r.create("old", noise(2<<20))
 	r.begin(1)
 	want := snapshot(t, r.dir)
 	r.unlink("old")
-	q.bytes, r.j.env.Patience = 2<<20, 0
+	q.bytes, r.j.Env.Patience = 2<<20, 0
 
-	r.ok(os.Truncate(vfs.PathIn(other.store.Place.FD, store.Playing), 1))
-	v.store.Space.Ease()
+	r.ok(os.Truncate(vfs.PathIn(other.Store.Place.FD, store.Playing), 1))
+	v.Store.Space.Ease()
 	if notes := r.back(1, "a"); len(notes) > 0 {
 		t.Errorf("given up: %q", notes)
 	}
@@ -42,7 +42,7 @@ func TestEmptiedOnServer(t *testing.T) {
 	r := newRig(t)
 	r.create("a", "contents")
 	r.begin(1)
-	r.j.env.Quick, r.j.volumes[0].store.Remote = 0, true
+	r.j.Env.Quick, r.j.Volumes[0].Store.Remote = 0, true
 	was, err := vfs.Look(unix.AT_FDCWD, r.dir+"/a")
 	r.ok(err)
 	r.create("a", "")
@@ -62,7 +62,7 @@ func TestGivenUpFileWasReplaced(t *testing.T) {
 	r.begin(2)
 	r.ok(r.j.Chmod(r.at("state"), 0o640, 0))
 	q.bytes = 4 << 20
-	r.j.volumes[0].store.Space.Ease()
+	r.j.Volumes[0].Store.Space.Ease()
 	for _, claim := range []string{"a", "b"} {
 		if notes := r.back(1, claim); len(notes) != 2 {
 			t.Errorf("notes: %q", notes)
@@ -112,7 +112,7 @@ func (s *share) Left() (quota.Room, error) {
 func (r *rig) limit(j *Journal, bytes, files int64) *share {
 	stopPeriodicChecks(j)
 	s := &share{dir: filepath.Dir(r.dir), bytes: bytes, files: files}
-	j.volumes[0].store.Space.Quota = s
+	j.Volumes[0].Store.Space.Quota = s
 	return s
 }
 
@@ -169,7 +169,7 @@ func TestQuota(t *testing.T) {
 				for _, r := range []*rig{a, b} {
 					notes, err := r.j.Begin(t.Context(), n, max(1, n-1), nil)
 					r.ok(errors.Join(err, r.j.Drop(n-1)))
-					r.j.wg.Wait()
+					r.j.AwaitBackground()
 					told = append(told, notes...)
 				}
 				c.step(a, "a", check)
@@ -196,7 +196,7 @@ func TestAllGivenUp(t *testing.T) {
 	r.begin(2)
 	r.create("a", "3")
 	q.files = q.used().files + 1
-	r.j.volumes[0].store.Space.Ease()
+	r.j.Volumes[0].Store.Space.Ease()
 	if left := q.files - q.used().files; left < 20 {
 		t.Errorf("room for %d files", left)
 	}
@@ -236,12 +236,12 @@ func TestRoomAfterTheWayBack(t *testing.T) {
 func TestUnseenQuota(t *testing.T) {
 	r := newRig(t)
 	r.limit(r.j, 0, 0).err = errors.New("nobody tells")
-	v := r.j.volumes[0]
-	v.store.Remote = true
+	v := r.j.Volumes[0]
+	v.Store.Remote = true
 	for _, want := range []int{0, 1, 0} {
-		v.store.Space.Added.Add(60<<20, 1)
-		v.store.Space.Ease()
-		if told := v.store.Report.Take(); len(told) != want || want > 0 && !strings.HasSuffix(told[0], "leave room for that, as nobody tells") {
+		v.Store.Space.Added.Add(60<<20, 1)
+		v.Store.Space.Ease()
+		if told := v.Store.Report.Take(); len(told) != want || want > 0 && !strings.HasSuffix(told[0], "leave room for that, as nobody tells") {
 			t.Errorf("told: %q", told)
 		}
 	}
@@ -254,7 +254,7 @@ func TestInUse(t *testing.T) {
 	r.limit(other, 0, 0)
 	is := func(want bool, when string) {
 		t.Helper()
-		if other.volumes[0].isInUse() != want {
+		if other.Volumes[0].IsInUse() != want {
 			t.Errorf("in use %s: %v", when, !want)
 		}
 	}
@@ -265,9 +265,9 @@ func TestInUse(t *testing.T) {
 		r.create("a", "2")
 		r.ok(other.Flush(t.Context(), noWriters))
 		is(false, "after Flush")
-		r.j.env.Disk.Before = func(op string) error {
+		r.j.Env.Disk.Before = func(op string) error {
 			if op == "truncate" { // the claim is made, and no file is back yet
-				r.j.env.Disk.Before = nil
+				r.j.Env.Disk.Before = nil
 				_, err := other.Back(t.Context(), 1, claim)
 				r.ok(err)
 				is(false, "while another node plays")
@@ -275,7 +275,7 @@ func TestInUse(t *testing.T) {
 			return nil
 		}
 		r.back(1, claim)
-		r.j.wg.Wait() // for what uses the disk in the background
+		r.j.AwaitBackground() // for what uses the disk in the background
 		is(true, "when the files are back")
 	}
 }
@@ -285,7 +285,7 @@ func TestInUse(t *testing.T) {
 func TestGivenUpUnderTheWayBack(t *testing.T) {
 	r := newRig(t)
 	q := r.limit(r.j, 3<<20, 0)
-	command, err := Find(r.j.cfg)
+	command, err := Find(r.j.Config)
 	r.ok(err)
 	defer func() { r.ok(command.Close()) }()
 	begin := func(n job.Epoch, want string) {
@@ -299,10 +299,10 @@ func TestGivenUpUnderTheWayBack(t *testing.T) {
 	begin(1, "")
 	r.unlink("a")
 	begin(2, "/work/a could not be kept")
-	command.env.Disk.Before = func(op string) error {
+	command.Env.Disk.Before = func(op string) error {
 		if op == "create" { // the mark
-			command.env.Disk.Before, q.files = nil, 1
-			r.j.volumes[0].store.Space.Ease()
+			command.Env.Disk.Before, q.files = nil, 1
+			r.j.Volumes[0].Store.Space.Ease()
 		}
 		return nil
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
@@ -21,7 +22,7 @@ import (
 func following(t *testing.T, other string) (own, there *rig) {
 	t.Helper()
 	own = newRig(t)
-	own.j.cfg.Follow = true
+	own.j.Config.Follow = true
 	return own, &rig{t, other, own.j}
 }
 
@@ -81,9 +82,9 @@ func TestFollowsToAnotherMount(t *testing.T) {
 	own.begin(3)
 	there.add("state", "3")
 
-	spare := &rig{t, there.dir, journalWith(t, own.j.cfg)}
+	spare := &rig{t, there.dir, journalWith(t, own.j.Config)}
 	spare.silentlyBelow(1, "a", want)
-	if got := FollowedDirs(own.j.cfg); !slices.Equal(got, []string{mount}) {
+	if got := FollowedDirs(own.j.Config); !slices.Equal(got, []string{mount}) {
 		t.Errorf("followed: %q", got)
 	}
 	own.ok(own.j.Close())
@@ -91,7 +92,7 @@ func TestFollowsToAnotherMount(t *testing.T) {
 	if items, err := aside.Find(filepath.Dir(own.dir)); err != nil || len(items) == 0 {
 		t.Errorf("what was set aside is not found from beside the job's directory: %v", err)
 	}
-	if left, err := os.ReadDir(mount); err != nil || slices.ContainsFunc(left, func(d os.DirEntry) bool { return strings.HasPrefix(d.Name(), PlacePrefix) }) {
+	if left, err := os.ReadDir(mount); err != nil || slices.ContainsFunc(left, func(d os.DirEntry) bool { return strings.HasPrefix(d.Name(), record.PlacePrefix) }) {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
 }
@@ -100,13 +101,13 @@ func TestLostJournalOfAnotherMountIsNamed(t *testing.T) {
 	own, there := following(t, mountTmpfs(t, "size=8m"))
 	own.begin(1)
 	there.create("a", "new")
-	place := own.j.volumes[1].store.Place.Path
+	place := own.j.Volumes[1].Store.Place.Path
 	own.ok(own.j.Close())
 	own.ok(os.RemoveAll(place))
-	if got, err := Conflicts(own.j.cfg, 1); err != nil || len(got) != 1 || got[0].Path != place {
+	if got, err := Conflicts(own.j.Config, 1); err != nil || len(got) != 1 || got[0].Path != place {
 		t.Errorf("conflicts %v, %v", got, err)
 	}
-	if notes := (&rig{t, own.dir, journalWith(t, own.j.cfg)}).back(1, "a"); len(notes) != 1 {
+	if notes := (&rig{t, own.dir, journalWith(t, own.j.Config)}).back(1, "a"); len(notes) != 1 {
 		t.Errorf("notes %q", notes)
 	}
 }
@@ -127,11 +128,11 @@ func TestHandlesThatChangeAtARename(t *testing.T) {
 		r.ok(os.Mkdir(r.dir, 0o755))
 		var err error
 		j := newJournal(Config{Dirs: []string{r.dir}, Key: "test", Block: 16}, false)
-		j.env.Handles = movingHandles
+		j.Env.Handles = movingHandles
 		r.j, err = open(j)
 		r.ok(err)
 		t.Cleanup(func() { r.ok(r.j.Close()) })
-		if ids, err := vfs.ReadLink(r.j.volumes[0].store.Place.FD, "ids"); ids != "inode" {
+		if ids, err := vfs.ReadLink(r.j.Volumes[0].Store.Place.FD, "ids"); ids != "inode" {
 			t.Fatalf("the probe chose %q, %v", ids, err)
 		}
 		return r
@@ -142,7 +143,7 @@ func TestHandlesThatChangeAtARename(t *testing.T) {
 func TestThousandsOfOpenFiles(t *testing.T) {
 	const n = 2000
 	r := newRig(t)
-	r.j.volumes[0].store.Remote = true
+	r.j.Volumes[0].Store.Remote = true
 	var logs []*os.File
 	var writers []Writer
 	for i := range n {
@@ -169,7 +170,7 @@ func TestCacheGoesWithANewDirectory(t *testing.T) {
 	want := snapshot(t, r.dir)
 	r.mkdir("run")
 	r.create("run/model.py", "code")
-	if err := r.j.Mkdir(r.at("run/__pycache__"), 0o755); !errors.Is(err, ErrOutside) {
+	if err := r.j.Mkdir(r.at("run/__pycache__"), 0o755); !errors.Is(err, record.ErrOutside) {
 		t.Fatalf("a cache is recorded: %v", err)
 	}
 	r.ok(os.Mkdir(r.at("run/__pycache__").Name, 0o755))
@@ -185,7 +186,7 @@ func TestDirectoryWithTwoPaths(t *testing.T) {
 		own.ok(os.Mkdir(paths[0], 0o755))
 		own.ok(unix.Mount(paths[0], paths[1], "", unix.MS_BIND, ""))
 		unmountLater(t, paths[1])
-		own.j.volumes[0].store.Cloneless.Store(true) // as tmpfs is
+		own.j.Volumes[0].Store.Cloneless.Store(true) // as tmpfs is
 		a.create("log", "old")
 		a.create("table", noise(4000))
 		own.begin(1)

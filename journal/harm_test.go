@@ -171,7 +171,7 @@ func (w *harmWorld) wantRolledBack() {
 // outsiderTokens returns those that a user can find.
 func (w *harmWorld) outsiderTokens() []string {
 	all := slices.AppendSeq(w.setAside(), maps.Values(w.files()))
-	stranded, err := filepath.Glob(filepath.Join(w.cfg.places()[0], store.Left, "*"))
+	stranded, err := filepath.Glob(filepath.Join(w.cfg.Places()[0], store.Left, "*"))
 	w.ok(err)
 	for _, name := range stranded {
 		text, err := os.ReadFile(name)

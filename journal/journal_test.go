@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/record"
 )
 
 func epochOf(n uint64) job.Epoch { return job.Epoch(n) }
@@ -183,7 +184,7 @@ func testPatterns(t *testing.T, prepare func(*rig)) {
 				same(t, want, snapshot(t, r.dir))
 			}
 			r.ok(r.j.End())
-			left, err := filepath.Glob(filepath.Join(r.dir, "..", PlacePrefix+"*"))
+			left, err := filepath.Glob(filepath.Join(r.dir, "..", record.PlacePrefix+"*"))
 			if err != nil || len(left) > 0 {
 				t.Errorf("left behind: %s %v", strings.Join(left, " "), err)
 			}

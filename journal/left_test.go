@@ -112,7 +112,7 @@ func TestNoRecordOfAttributes(t *testing.T) {
 	r.ok(r.j.Note(r.at("a"), Attributes))
 	f, err := vfs.Look(unix.AT_FDCWD, filepath.Join(r.dir, "a"))
 	r.ok(err)
-	r.ok(os.Remove(filepath.Join(r.j.volumes[0].store.Place.Path, store.EpochName(1), store.Record(store.Inodes, f.ID))))
+	r.ok(os.Remove(filepath.Join(r.j.Volumes[0].Store.Place.Path, store.EpochName(1), store.Record(store.Inodes, f.ID))))
 	r.back(1, "a")
 	same(t, want, snapshot(t, r.dir))
 }

@@ -63,7 +63,7 @@ func TestMkdirIsRepeatedAfterALaterEpoch(t *testing.T) {
 // The job has moved a result from the disk of a node that is lost, and it is too large to be set aside.
 func TestOnlyCopyOutsideStays(t *testing.T) {
 	r, local, out := newRig(t), t.TempDir(), t.TempDir()+"/out"
-	r.j.env.AsideLimit = 1
+	r.j.Env.AsideLimit = 1
 	r.ok(os.WriteFile(local+"/result", []byte("only"), 0o600))
 	r.begin(1)
 	r.ok(r.j.MkdirOutside(At{Dir: unix.AT_FDCWD, Name: out}, out, 0o700))
@@ -80,7 +80,7 @@ func TestOnlyCopyOutsideStays(t *testing.T) {
 // The user has edited a result in a new directory that the job had moved out before it crashed.
 func TestEditInAMovedDirectoryIsSetAside(t *testing.T) {
 	r, out := newRig(t), t.TempDir()+"/out"
-	r.j.env.AsideLimit = 1
+	r.j.Env.AsideLimit = 1
 	r.begin(1)
 	r.mkdir("new")
 	r.create("new/paper", "job")
@@ -88,7 +88,7 @@ func TestEditInAMovedDirectoryIsSetAside(t *testing.T) {
 	r.ok(errors.Join(os.WriteFile(out+"/paper", []byte("user"), 0o600), os.Chtimes(out+"/paper", time.Time{}, time.Now().Add(time.Hour))))
 	notes, err := r.j.RollBack(t.Context(), 1, "first", job.ConflictLeave)
 	r.ok(err)
-	items, err := aside.ListAll(AsideDirs(r.j.cfg))
+	items, err := aside.ListAll(AsideDirs(r.j.Config))
 	if r.ok(err); len(items) != 1 || len(notes) != 1 || !strings.Contains(notes[0].Text, out+"/paper") {
 		t.Errorf("set aside %v; notes %q", items, notes)
 	}

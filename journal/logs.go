@@ -13,19 +13,12 @@ import (
 	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/outside"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // The output files of a batch job are restored by lam, and are among Config.Exempt. The journal records where the
 // job writes to them by name, as lam sees only what comes through standard output and error.
-
-// Entries beside the epochs, each followed by a digest of a Log's path. All are symbolic links.
-const (
-	logDeclared = "log-"         // to its LogPolicy
-	logByName   = "log-by-name-" // exists once the job has opened the file for writing
-	logLength   = "log-length-"  // and an epoch: to the length before the first such write since, and the path
-	logCut      = "log-cut-"     // to the length that the latest rollback has left, and its claim
-)
 
 // LogPolicy is what a rollback does about the lines that the job has added to a Log by name.
 type LogPolicy string
@@ -43,21 +36,6 @@ type Log struct {
 	Path  string
 }
 
-func logEntry(kind, path string) string { return kind + string(vfs.HandleID([]byte(path))) }
-
-func lengthEntry(path string, e job.Epoch) string {
-	return fmt.Sprint(logEntry(logLength, path), "@", int64(e))
-}
-
-func lengthText(path string) string {
-	var st unix.Stat_t
-	if fd, err := unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0); err == nil { // that asks a file server
-		_ = unix.Fstat(fd, &st)
-		unix.Close(fd)
-	}
-	return fmt.Sprint(st.Size, " ", path)
-}
-
 func parseLength(text string) (length int64, rest string, ok bool) {
 	number, rest, _ := strings.Cut(text, " ")
 	length, err := strconv.ParseInt(number, 10, 64)
@@ -65,7 +43,7 @@ func parseLength(text string) (length int64, rest string, ok bool) {
 }
 
 func (l Log) read(entry string) string {
-	for _, place := range l.Files.places() {
+	for _, place := range l.Files.Places() {
 		if text, err := os.Readlink(filepath.Join(place, entry)); err == nil {
 			return text
 		}
@@ -77,15 +55,15 @@ func (l Log) read(entry string) string {
 //
 // Expected errors: those of the file system.
 func (l Log) Declare(e job.Epoch, p LogPolicy) error {
-	links := map[string]string{logEntry(logDeclared, l.Path): string(p)}
+	links := map[string]string{record.LogEntry(record.LogDeclared, l.Path): string(p)}
 	if l.ByName() { // the job may still have it open
-		links[lengthEntry(l.Path, e)] = lengthText(l.Path)
+		links[record.LengthEntry(l.Path, e)] = record.LengthText(l.Path)
 	}
 	var errs []error
-	for _, place := range l.Files.places() {
+	for _, place := range l.Files.Places() {
 		names, _ := vfs.List(unix.AT_FDCWD, place) // most places do not exist
 		for _, name := range names {
-			if links[name] != "" || strings.HasPrefix(name, logEntry(logLength, l.Path)+"@") || name == logEntry(logCut, l.Path) {
+			if links[name] != "" || strings.HasPrefix(name, record.LogEntry(record.LogLength, l.Path)+"@") || name == record.LogEntry(record.LogCut, l.Path) {
 				errs = append(errs, os.Remove(filepath.Join(place, name)))
 			}
 		}
@@ -99,47 +77,29 @@ func (l Log) Declare(e job.Epoch, p LogPolicy) error {
 }
 
 // Declared reports whether the journal records anything of the file.
-func (l Log) Declared() bool { return l.read(logEntry(logDeclared, l.Path)) != "" }
+func (l Log) Declared() bool { return l.read(record.LogEntry(record.LogDeclared, l.Path)) != "" }
 
 // ByName reports whether the job has ever opened the file for writing.
-func (l Log) ByName() bool { return l.read(logEntry(logByName, l.Path)) != "" }
+func (l Log) ByName() bool { return l.read(record.LogEntry(record.LogByName, l.Path)) != "" }
 
 // Length returns the length before the job could write by name in an epoch; false if it could not.
 func (l Log) Length(e job.Epoch) (int64, bool) {
-	length, _, ok := parseLength(l.read(lengthEntry(l.Path, e)))
+	length, _, ok := parseLength(l.read(record.LengthEntry(l.Path, e)))
 	return length, ok
 }
 
 // LastCut returns the length that a rollback of this run has cut the file to, and its claim; "" if none has.
 func (l Log) LastCut() (length int64, claim string) {
-	length, claim, _ = parseLength(l.read(logEntry(logCut, l.Path)))
+	length, claim, _ = parseLength(l.read(record.LogEntry(record.LogCut, l.Path)))
 	return length, claim
 }
 
-// noteHeldLog records that the job can write to a file, if that is a Log. The caller holds Journal.mu.
-func noteHeldLog(j *Journal, name string) {
-	if !isLog(j, name) {
-		return
-	}
-	v := j.volumes[0]
-	v.inEpoch(func(e *epoch) {
-		if !e.outside.MarkOutput(name) {
-			return
-		}
-		for entry, text := range map[string]string{logEntry(logByName, name): "-", lengthEntry(name, e.store.N): lengthText(name)} {
-			if err := unix.Symlinkat(text, v.store.Place.FD, entry); err != nil && !errors.Is(err, unix.EEXIST) {
-				e.store.Warn(vfs.HandleID([]byte(name)), fmt.Sprintf("%s is not rolled back: its change could not be recorded: %v", name, err))
-			}
-		}
-	})
-}
-
 // logLengths calls do for each entry of logLength.
-func logLengths(v *volume, do func(entry string, e job.Epoch)) error {
-	names, err := vfs.List(v.store.Place.FD, ".")
+func logLengths(v *record.Volume, do func(entry string, e job.Epoch)) error {
+	names, err := vfs.List(v.Store.Place.FD, ".")
 	for _, name := range names {
 		_, number, _ := strings.Cut(name, "@")
-		if n, err := strconv.ParseInt(number, 10, 64); err == nil && strings.HasPrefix(name, logLength) {
+		if n, err := strconv.ParseInt(number, 10, 64); err == nil && strings.HasPrefix(name, record.LogLength) {
 			do(name, job.Epoch(n))
 		}
 	}
@@ -147,30 +107,30 @@ func logLengths(v *volume, do func(entry string, e job.Epoch)) error {
 }
 
 // dropLogs removes the lengths of the epochs before one.
-func dropLogs(v *volume, before job.Epoch) error {
+func dropLogs(v *record.Volume, before job.Epoch) error {
 	return logLengths(v, func(entry string, e job.Epoch) {
 		if e < before {
-			_ = unix.Unlinkat(v.store.Place.FD, entry, 0) // another node may be quicker
+			_ = unix.Unlinkat(v.Store.Place.FD, entry, 0) // another node may be quicker
 		}
 	})
 }
 
 // backLogs applies the policies to what the job has written by name since an epoch. Every node may do so.
 func backLogs(j *Journal, to job.Epoch, claim string) (notes []job.Note, err error) {
-	v := j.volumes[0]
+	v := j.Volumes[0]
 	if j.onConflict != job.ConflictLeave { // a restart, for which the files were restored
 		return nil, nil
 	}
-	moves, lengths := logMoves(v.store.Place.Path, to), map[string]int64{}
-	if err := UndoLogMoves(j.cfg, to, func(from, to string) error { return os.Rename(to, from) }); err != nil {
+	moves, lengths := record.LogMoves(v.Store.Place.Path, to), map[string]int64{}
+	if err := UndoLogMoves(j.Config, to, func(from, to string) error { return os.Rename(to, from) }); err != nil {
 		return nil, err
 	}
 	err = logLengths(v, func(entry string, e job.Epoch) {
-		text, _ := vfs.ReadLink(v.store.Place.FD, entry)
+		text, _ := vfs.ReadLink(v.Store.Place.FD, entry)
 		length, name, ok := parseLength(text)
 		for _, m := range moves {
-			if name == m.to {
-				name = m.from
+			if name == m.To {
+				name = m.From
 			}
 		}
 		if least, seen := lengths[name]; ok && e >= to && (!seen || length < least) {
@@ -178,8 +138,8 @@ func backLogs(j *Journal, to job.Epoch, claim string) (notes []job.Note, err err
 		}
 	})
 	for name, length := range lengths {
-		policy, _ := vfs.ReadLink(v.store.Place.FD, logEntry(logDeclared, name))
-		size, _, _ := parseLength(lengthText(name))
+		policy, _ := vfs.ReadLink(v.Store.Place.FD, record.LogEntry(record.LogDeclared, name))
+		size, _, _ := parseLength(record.LengthText(name))
 		switch {
 		case size == length, LogPolicy(policy) == LogLeave:
 		case size < length:
@@ -198,13 +158,43 @@ func backLogs(j *Journal, to job.Epoch, claim string) (notes []job.Note, err err
 }
 
 // cutLog removes the end of a file, unless another node does.
-func cutLog(v *volume, name string, r aside.Range, claim string) (job.Note, error) {
-	entry, text := logEntry(logCut, name), fmt.Sprint(r.At, " ", claim)
-	if errors.Is(unix.Symlinkat("-", v.store.Place.FD, logEntry(entry, claim)), unix.EEXIST) {
+func cutLog(v *record.Volume, name string, r aside.Range, claim string) (job.Note, error) {
+	entry, text := record.LogEntry(record.LogCut, name), fmt.Sprint(r.At, " ", claim)
+	if errors.Is(unix.Symlinkat("-", v.Store.Place.FD, record.LogEntry(entry, claim)), unix.EEXIST) {
 		return job.Note{}, nil
 	}
-	return outside.Discard(v.store.AsideStore(), aside.Change{Path: name, Ranges: []aside.Range{r}, Do: func() error {
-		_ = unix.Unlinkat(v.store.Place.FD, entry, 0) // there may be none
-		return errors.Join(unix.Symlinkat(text, v.store.Place.FD, entry), unix.Truncate(name, r.At))
+	return outside.Discard(v.Store.AsideStore(), aside.Change{Path: name, Ranges: []aside.Range{r}, Do: func() error {
+		_ = unix.Unlinkat(v.Store.Place.FD, entry, 0) // there may be none
+		return errors.Join(unix.Symlinkat(text, v.Store.Place.FD, entry), unix.Truncate(name, r.At))
 	}})
+}
+
+// LogWrites has all nodes list the paths that the job changes in dir, where the lists outlive the journals.
+// It is called after KeepStart, before the job runs.
+//
+// Expected errors: those of the file system.
+func LogWrites(c Config, dir string) error {
+	var errs []error
+	for _, place := range c.Places() {
+		if err := os.Symlink(dir, filepath.Join(place, record.WriteLogLink)); !vfs.Absent(err) && !errors.Is(err, os.ErrExist) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// UndoLogMoves calls undo for each rename of a Log since an epoch, the newest first, and forgets it. It precedes the
+// check for conflicts of a restart; a rollback within a run needs no call.
+//
+// Expected errors: those of undo.
+func UndoLogMoves(c Config, since job.Epoch, undo func(from, to string) error) error {
+	for _, place := range c.Places() {
+		for _, m := range record.LogMoves(place, since) {
+			if err := undo(m.From, m.To); err != nil && !vfs.Absent(err) {
+				return err
+			}
+			_ = os.Remove(m.Entry) // another node may be quicker
+		}
+	}
+	return nil
 }

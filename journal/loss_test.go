@@ -25,24 +25,24 @@ func TestLossIsReported(t *testing.T) {
 			r.patch("large", "x")
 		},
 		"all that was kept": func(_ *rig, q *share) { q.files = q.used().files },
-		"were removed":      func(r *rig, _ *share) { r.ok(os.Remove(r.j.volumes[0].store.Place.Path + "/epoch-1/" + store.Whole)) },
+		"were removed":      func(r *rig, _ *share) { r.ok(os.Remove(r.j.Volumes[0].Store.Place.Path + "/epoch-1/" + store.Whole)) },
 	} {
 		r := newRig(t)
-		q, v := r.limit(r.j, 0, 0), r.j.volumes[0]
+		q, v := r.limit(r.j, 0, 0), r.j.Volumes[0]
 		r.create("large", noise(2<<20))
 		r.begin(1)
-		if r.j.env.Losses.FindRemoval(v.store); r.j.env.Losses.Loss().Affects(0) || ReadLoss(r.j.cfg, 1).Affects(0) {
+		if r.j.Env.Losses.FindRemoval(v.Store); r.j.Env.Losses.Loss().Affects(0) || ReadLoss(r.j.Config, 1).Affects(0) {
 			t.Fatal("a new journal has a loss")
 		}
 		lose(r, q)
-		v.store.Space.Ease()
-		r.j.env.Losses.FindRemoval(v.store)
-		if got, read := r.j.env.Losses.Loss(), ReadLoss(r.j.cfg, 1); !got.NeedsCheckpoint(1) || !strings.Contains(got.Reason, reason) || !read.Affects(1) {
+		v.Store.Space.Ease()
+		r.j.Env.Losses.FindRemoval(v.Store)
+		if got, read := r.j.Env.Losses.Loss(), ReadLoss(r.j.Config, 1); !got.NeedsCheckpoint(1) || !strings.Contains(got.Reason, reason) || !read.Affects(1) {
 			t.Errorf("%s: %+v; on disk %+v", reason, got, read)
 		}
 		q.bytes, q.files = 0, 0
 		_, err := r.j.Begin(t.Context(), 2, 0, nil)
-		if r.ok(err); r.j.env.Losses.Loss().Affects(2) || ReadLoss(r.j.cfg, 2).Affects(2) || !ReadLoss(r.j.cfg, 1).Affects(1) {
+		if r.ok(err); r.j.Env.Losses.Loss().Affects(2) || ReadLoss(r.j.Config, 2).Affects(2) || !ReadLoss(r.j.Config, 1).Affects(1) {
 			t.Errorf("%s: the loss does not affect exactly the first epoch", reason)
 		}
 	}
@@ -72,7 +72,7 @@ func TestLossAtCheckpoint(t *testing.T) {
 	r.limit(r.j, 3<<20, 0)
 	r.create("open", noise(2<<20))
 	_, err := r.j.Begin(t.Context(), 1, 0, []Writer{{File: r.dir + "/open", Update: true}})
-	if got := r.j.env.Losses.Loss(); err != nil || !got.Affects(1) || got.NeedsCheckpoint(1) {
+	if got := r.j.Env.Losses.Loss(); err != nil || !got.Affects(1) || got.NeedsCheckpoint(1) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
@@ -91,8 +91,8 @@ func TestOlderEpochMakesRoom(t *testing.T) {
 		r.unlink(fmt.Sprint(epoch))
 	}
 	q.bytes = 9 << 20
-	if r.j.volumes[0].store.Space.Ease(); !r.j.env.Losses.Loss().Affects(1) || r.j.env.Losses.Loss().Affects(2) {
-		t.Errorf("%+v", r.j.env.Losses.Loss())
+	if r.j.Volumes[0].Store.Space.Ease(); !r.j.Env.Losses.Loss().Affects(1) || r.j.Env.Losses.Loss().Affects(2) {
+		t.Errorf("%+v", r.j.Env.Losses.Loss())
 	}
 	r.silently(2, "a", want)
 }

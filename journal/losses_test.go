@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/record"
 )
 
 // withBlocks returns a rig in whose first epoch a block was kept of a file that is too large to
@@ -16,7 +17,7 @@ func withBlocks(t *testing.T) (*rig, updated, map[string]string) {
 	t.Helper()
 	r := newRig(t)
 	r.realBlocks()
-	r.create("a", noise(largestAtEpoch+1))
+	r.create("a", noise(record.LargestAtEpoch+1))
 	f := r.update("a")
 	r.begin(1, f.writer())
 	want := snapshot(t, r.dir)
@@ -34,11 +35,11 @@ func (r *rig) another() *rig {
 // TestEpochOfOneNode: a checkpoint was given up before the node that has the file open began it.
 func TestEpochOfOneNode(t *testing.T) {
 	r, f, want := withBlocks(t)
-	v := r.j.volumes[0]
+	v := r.j.Volumes[0]
 	f.write(0, "before")
 	r.another().begin(2)
-	f.write(0, strings.Repeat("x", largestAtEpoch+1))
-	if all, err := v.store.Epochs(); err != nil || len(all) != 2 {
+	f.write(0, strings.Repeat("x", record.LargestAtEpoch+1))
+	if all, err := v.Store.Epochs(); err != nil || len(all) != 2 {
 		t.Fatal(all, err)
 	}
 	r.silently(1, "a", want)
@@ -50,7 +51,7 @@ func TestKilledOverALoss(t *testing.T) {
 		r, _, want := withBlocks(t)
 		dying := r.another()
 		g, kill := dying.update("a"), killAt(at)
-		dying.j.env.Disk.Before = func(op string) error { err := kill(op); killed = err != nil; return err }
+		dying.j.Env.Disk.Before = func(op string) error { err := kill(op); killed = err != nil; return err }
 		_ = dying.j.NoteUnannounced(g.fd) // its program dies with it
 		if notes := r.back(1, "a"); len(notes) == 0 && !maps.Equal(want, snapshot(t, r.dir)) {
 			t.Fatalf("killed at step %d: the file neither goes back nor is named", at)
@@ -62,7 +63,7 @@ func TestKilledOverALoss(t *testing.T) {
 func TestRoomForTheLoss(t *testing.T) {
 	r, f, _ := withBlocks(t)
 	full := true
-	r.j.env.Disk.Before = func(op string) error {
+	r.j.Env.Disk.Before = func(op string) error {
 		if full = full && op != "unlink"; full {
 			return unix.ENOSPC
 		}
@@ -94,13 +95,13 @@ func TestLossOfALaterEpoch(t *testing.T) {
 		r.ok(r.j.NoteUnannounced(f.fd))
 		_, err := unix.Pwrite(f.fd, []byte("unseen"), 140000)
 		r.ok(err)
-		r.j.volumes[0].store.Report.Take()
+		r.j.Volumes[0].Store.Report.Take()
 	}
 	for at, killed := 1, true; killed; at++ {
 		r, f, _ := withBlocks(t)
 		lose(r, f)
 		dying := r.another()
-		dying.j.env.Disk.Before = killAt(at)
+		dying.j.Env.Disk.Before = killAt(at)
 		_, err := dying.j.Back(t.Context(), 1, "first")
 		killed = err != nil
 		if notes := r.back(1, "second"); len(notes) != 1 || !strings.Contains(notes[0], "/work/a could not be kept") {
@@ -108,7 +109,7 @@ func TestLossOfALaterEpoch(t *testing.T) {
 		}
 	}
 	r, f, want := withBlocks(t)
-	f.write(0, strings.Repeat("x", largestAtEpoch+1))
+	f.write(0, strings.Repeat("x", record.LargestAtEpoch+1))
 	lose(r, f)
 	r.back(1, "first")
 	r.silently(1, "second", want)

@@ -70,7 +70,7 @@ func TestPatternsWithSharedBlocks(t *testing.T) {
 						t.Fatal(err)
 					}
 					r := newRigIn(t, parent)
-					r.j.env.Largest = 1 // whatever is copied is lost
+					r.j.Env.Largest = 1 // whatever is copied is lost
 					p.before(r)
 					r.begin(1)
 					want := snapshot(t, r.dir)
@@ -149,12 +149,12 @@ func TestNearlyFullDisk(t *testing.T) {
 	r.create("a", text)
 	r.begin(1)
 	r.unlink("old")
-	r.j.volumes[0].store.Space.Ease()
-	if told := r.j.volumes[0].store.Report.Take(); len(told) > 0 {
+	r.j.Volumes[0].Store.Space.Ease()
+	if told := r.j.Volumes[0].Store.Report.Take(); len(told) > 0 {
 		t.Fatalf("given up without need: %q", told)
 	}
 	r.create("new", strings.Repeat(text, 14))
-	r.j.volumes[0].store.Space.Ease()
+	r.j.Volumes[0].Store.Space.Ease()
 	r.create("more", strings.Repeat(text, 18))
 	notes := r.back(1, "a")
 	if len(notes) != 1 || !strings.Contains(notes[0], "/work/old could not be kept: the disk was nearly full, and 12") {

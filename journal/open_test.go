@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/journal/internal/record"
 )
 
 // An open that is left to the program may find a regular file under the name by then, and change it
@@ -18,7 +20,7 @@ func TestOpenOfSpecialFiles(t *testing.T) {
 		"socket":                {unix.S_IFSOCK, rewriteFlags, unix.ENXIO},
 		"FIFO without a reader": {unix.S_IFIFO, appendFlags | unix.O_NONBLOCK, unix.ENXIO},
 		"FIFO, both ends":       {unix.S_IFIFO, unix.O_RDWR | unix.O_NONBLOCK, nil},
-		"FIFO, blocking":        {unix.S_IFIFO, rewriteFlags, ErrOutside},
+		"FIFO, blocking":        {unix.S_IFIFO, rewriteFlags, record.ErrOutside},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newWatchedRig(t)

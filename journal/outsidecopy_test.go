@@ -102,7 +102,7 @@ func TestRewrittenOutside(t *testing.T) {
 				if vfs.Absent(err) {
 					got = []byte(none)
 				}
-				items, err := aside.ListAll(AsideDirs(r.j.cfg))
+				items, err := aside.ListAll(AsideDirs(r.j.Config))
 				if r.ok(err); string(got) != c.want || len(notes) != c.findings || len(items) != c.items {
 					t.Errorf("%s rollback: %.20q, want %q; notes %q; set aside %v", claim, got, c.want, notes, items)
 				}
@@ -132,7 +132,7 @@ func TestRemovedOutside(t *testing.T) {
 		r.j.NoteOutside(name, OutsideRemove)
 		r.ok(os.Remove(name))
 	}
-	if got, err := RemovedOutside(r.j.cfg, 1); err != nil || !slices.Equal(got, []string{dir + "/large"}) {
+	if got, err := RemovedOutside(r.j.Config, 1); err != nil || !slices.Equal(got, []string{dir + "/large"}) {
 		t.Error(got, err)
 	}
 }

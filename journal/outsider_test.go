@@ -18,6 +18,7 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/planner"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/store"
 )
 
@@ -54,7 +55,7 @@ func (r *watchedRig) start() {
 	var err error
 	r.j, err = Open(r.cfg)
 	r.ok(err)
-	r.j.volumes[0].store.Cloneless.Store(true) // writes are announced, whatever the file system
+	r.j.Volumes[0].Store.Cloneless.Store(true) // writes are announced, whatever the file system
 	r.j.WatchCloses(r.writers)
 }
 
@@ -97,10 +98,9 @@ func (r *watchedRig) release(f *os.File) {
 
 // settle stands for the milliseconds in which closes are recorded.
 func (r *watchedRig) settle() {
-	r.j.mu.RLock()
-	defer r.j.mu.RUnlock()
-	for _, v := range r.j.volumes {
-		v.inEpoch(func(e *epoch) { e.watcher.Settle() })
+	defer r.j.Share()()
+	for _, v := range r.j.Volumes {
+		v.InEpoch(func(e *record.Epoch) { e.Watcher.Settle() })
 	}
 }
 
@@ -238,7 +238,7 @@ func TestOutsiderAndRecovery(t *testing.T) {
 		}},
 		"rewritten long after a crash": {held: unix.O_WRONLY, want: tree{"a": "newer"}, named: "/a ", act: func(r *watchedRig, _ *os.File) {
 			r.die()
-			r.ok(os.Chtimes(filepath.Join(r.cfg.places()[0], store.Counter), time.Time{}, time.Now().Add(-time.Hour)))
+			r.ok(os.Chtimes(filepath.Join(r.cfg.Places()[0], store.Counter), time.Time{}, time.Now().Add(-time.Hour)))
 			r.outsider("a", rewriteFlags, "newer")
 		}},
 		"appended to unseen": {held: appendFlags, want: tree{"a": "old"}, aside: []string{"a:+j+x"}, act: func(r *watchedRig, a *os.File) {
@@ -399,7 +399,7 @@ func TestJournalWithoutAccesses(t *testing.T) {
 	r.begin(1)
 	r.create("a", "job")
 	r.create("b", "job")
-	journal := r.j.volumes[0].e.store.Dir.Path
+	journal := r.j.Volumes[0].Recording.Store.Dir.Path
 	r.die()
 	for _, name := range []string{store.Watched, store.Sessions, store.Accesses, store.Holdings, store.Shared, store.Unlinked, store.Chmods} {
 		r.ok(os.RemoveAll(filepath.Join(journal, name)))
@@ -426,7 +426,7 @@ func TestTemporaryFilesLeaveNoRecords(t *testing.T) {
 		r.create("scratch", "x")
 		r.unlink("scratch")
 	}
-	if log, err := os.Stat(filepath.Join(r.j.volumes[0].e.store.Dir.Path, "records")); err != nil || log.Size() > 1000 {
+	if log, err := os.Stat(filepath.Join(r.j.Volumes[0].Recording.Store.Dir.Path, "records")); err != nil || log.Size() > 1000 {
 		t.Errorf("records: %+v, %v", log, err)
 	}
 }

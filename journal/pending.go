@@ -5,15 +5,14 @@ import "github.com/lampause/lampause/job"
 // Pending reports whether a rollback to an epoch may change what a path leads to, because the job has changed
 // that file, or a name on the way to it. In doubt it may. Whatever else differs from the epoch is the work of others.
 func (j *Journal) Pending(to job.Epoch, name string) bool {
-	j.mu.RLock()
-	defer j.mu.RUnlock()
-	for _, v := range j.volumes {
-		all, err := v.store.Epochs()
+	defer j.Share()()
+	for _, v := range j.Volumes {
+		all, err := v.Store.Epochs()
 		if err != nil {
 			return true
 		}
 		for _, n := range all {
-			if n >= to && v.store.Has(to) && j.rollbackOf(v).Touched(n, name) {
+			if n >= to && v.Store.Has(to) && j.rollbackOf(v).Touched(n, name) {
 				return true
 			}
 		}

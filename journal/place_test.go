@@ -16,9 +16,9 @@ func TestPlaceIsGone(t *testing.T) {
 	r := newRig(t)
 	r.create("a", "before")
 	r.begin(1)
-	v := r.j.volumes[0]
-	r.ok(os.RemoveAll(v.store.Place.Path))
-	r.j.env.Disk.Before = func(op string) error {
+	v := r.j.Volumes[0]
+	r.ok(os.RemoveAll(v.Store.Place.Path))
+	r.j.Env.Disk.Before = func(op string) error {
 		if op == "mkdir" {
 			return unix.EROFS
 		}
@@ -32,11 +32,11 @@ func TestPlaceIsGone(t *testing.T) {
 	fd, err := unix.Open(filepath.Join(r.dir, "a"), unix.O_RDWR, 0)
 	r.ok(err)
 	defer func() { _ = unix.Close(fd) }()
-	v.store.Remote = true
-	if notes, err := r.j.keepWriters(t.Context(), []Writer{{File: procfs.OwnFD(fd), Update: true}}); err != nil || len(notes) > 0 {
+	v.Store.Remote = true
+	if notes, err := r.j.KeepWriters(t.Context(), []Writer{{File: procfs.OwnFD(fd), Update: true}}); err != nil || len(notes) > 0 {
 		t.Errorf("%q %v", notes, err)
 	}
-	r.j.env.Disk.Before = nil
+	r.j.Env.Disk.Before = nil
 	r.begin(3)
 	want := snapshot(t, r.dir)
 	r.create("a", "after")

@@ -7,6 +7,7 @@ import (
 	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/playback"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
@@ -20,26 +21,26 @@ var ErrPlaying = store.ErrPlaying
 //
 // Expected errors: ErrPlaying; those of the file system.
 func (j *Journal) Finish() error {
-	defer j.standStill()()
+	defer j.StandStill()()
 	var errs []error
-	for _, v := range j.volumes {
-		v.forget()
+	for _, v := range j.Volumes {
+		v.Forget()
 		mark, err := j.rollbackOf(v).Finish()
 		if err == nil {
 			err = mark.Close()
 		}
 		errs = append(errs, err)
 	}
-	j.sweep()
+	j.Sweep()
 	return errors.Join(errs...)
 }
 
-// remove removes the place, once no file of the job is in it.
-func (v *volume) remove(r playback.Rollback) error {
-	if err := v.store.CheckVersion(); err != nil {
+// removePlace removes the place, once no file of the job is in it.
+func removePlace(v *record.Volume, r playback.Rollback) error {
+	if err := v.Store.CheckVersion(); err != nil {
 		return err
 	}
-	parent, err := vfs.OpenDir(v.store.Place.FD, "..")
+	parent, err := vfs.OpenDir(v.Store.Place.FD, "..")
 	if vfs.Vanished(err) {
 		return nil
 	}
@@ -54,42 +55,33 @@ func (v *volume) remove(r playback.Rollback) error {
 	if err != nil {
 		return err
 	}
-	if isAwaited(v.store.Place.Path) {
+	if isAwaited(v.Store.Place.Path) {
 		return mark.Close()
 	}
-	v.store.Neighbours.PassLocks()
-	if v.store.Found {
-		v.store.Neighbours.MarkRecordedAppends()
+	v.Store.Neighbours.PassLocks()
+	if v.Store.Found {
+		v.Store.Neighbours.MarkRecordedAppends()
 	}
-	_ = v.drop(func(job.Epoch) bool { return true }) // atomically: no rollback may use half a journal
+	_ = v.Drop(func(job.Epoch) bool { return true }) // atomically: no rollback may use half a journal
 	_ = mark.Close()                                 // a file server keeps what is open
-	_ = v.store.Counter.Close()
-	v.forget()
-	_ = aside.Prune(store.AsideDir(v.store.Key, v.store.Place.Path)) // else more stays than has to
-	aside.Linked(store.AsideDir(v.store.Key, v.store.Place.Path) + ".")
-	if kept, err := vfs.List(v.store.Place.FD, store.Left); err == nil && len(kept) > 0 {
-		return v.removeOthers()
+	_ = v.Store.Counter.Close()
+	v.Forget()
+	_ = aside.Prune(store.AsideDir(v.Store.Key, v.Store.Place.Path)) // else more stays than has to
+	aside.Linked(store.AsideDir(v.Store.Key, v.Store.Place.Path) + ".")
+	if kept, err := vfs.List(v.Store.Place.FD, store.Left); err == nil && len(kept) > 0 {
+		return removeOthers(v)
 	}
-	return v.store.Disk.RemoveAll(parent.FD, path.Base(v.store.Place.Path))
+	return v.Store.Disk.RemoveAll(parent.FD, path.Base(v.Store.Place.Path))
 }
 
 // removeOthers removes the journals, but not the directory left.
-func (v *volume) removeOthers() error {
-	all, err := vfs.List(v.store.Place.FD, "")
+func removeOthers(v *record.Volume) error {
+	all, err := vfs.List(v.Store.Place.FD, "")
 	errs := []error{err}
 	for _, n := range all {
 		if n != store.Left && n != "README" {
-			errs = append(errs, v.store.Disk.RemoveAll(v.store.Place.FD, n))
+			errs = append(errs, v.Store.Disk.RemoveAll(v.Store.Place.FD, n))
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// isOver records that no playback is outstanding: the job has continued with the files.
-func (v *volume) isOver() error {
-	mark, err := v.store.OpenFile(store.Playing)
-	if err != nil {
-		return err
-	}
-	return errors.Join(v.store.Disk.Truncate(mark, 0), mark.Close())
 }

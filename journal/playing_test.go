@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/store"
 )
 
@@ -33,19 +34,19 @@ func result(t *testing.T) (r *rig, want map[string]string) {
 func TestEndWhilePlaying(t *testing.T) {
 	r, want := result(t)
 	player, moved := journalOf(t, r.dir), false
-	player.env.Disk.Before = func(op string) error {
+	player.Env.Disk.Before = func(op string) error {
 		if moved = moved || op == "rename"; !moved {
 			return nil
 		}
 		if err := r.j.End(); !errors.Is(err, ErrPlaying) {
 			t.Errorf("end during %s: %v", op, err)
 		}
-		if err := Remove(r.j.cfg); !errors.Is(err, ErrPlaying) {
+		if err := Remove(r.j.Config); !errors.Is(err, ErrPlaying) {
 			t.Errorf("removal during %s: %v", op, err)
 		}
 		return nil
 	}
-	if _, err := player.volumes[0].back(t.Context(), player.rollbackOf(player.volumes[0]), 1, "a"); err != nil {
+	if _, err := playVolume(t.Context(), player.Volumes[0], player.rollbackOf(player.Volumes[0]), 1, "a"); err != nil {
 		t.Fatal(err)
 	}
 	r.ok(r.j.End())
@@ -55,7 +56,7 @@ func TestEndWhilePlaying(t *testing.T) {
 // TestEndAfterKill has the job end after the one who put its files back was killed.
 func TestEndAfterKill(t *testing.T) {
 	for name, end := range map[string]func(j *Journal) error{
-		"End": (*Journal).End, "Remove": func(j *Journal) error { return Remove(j.cfg) },
+		"End": (*Journal).End, "Remove": func(j *Journal) error { return Remove(j.Config) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			killed := true
@@ -63,7 +64,7 @@ func TestEndAfterKill(t *testing.T) {
 				r, want := result(t)
 				changed := snapshot(t, r.dir)
 				dying := journalOf(t, r.dir)
-				dying.env.Disk.Before = killAt(at)
+				dying.Env.Disk.Before = killAt(at)
 				_, err := dying.Back(t.Context(), 1, "a")
 				killed = errors.Is(err, errKilled)
 				began := !maps.Equal(changed, snapshot(t, r.dir))
@@ -71,7 +72,7 @@ func TestEndAfterKill(t *testing.T) {
 				if got := snapshot(t, r.dir); began || !maps.Equal(changed, got) {
 					same(t, want, got)
 				}
-				if left, err := filepath.Glob(filepath.Join(r.dir, "..", PlacePrefix+"*")); err != nil || len(left) > 0 {
+				if left, err := filepath.Glob(filepath.Join(r.dir, "..", record.PlacePrefix+"*")); err != nil || len(left) > 0 {
 					t.Errorf("left behind: %s %v", left, err)
 				}
 				if t.Failed() {
@@ -88,7 +89,7 @@ func TestEndTwice(t *testing.T) {
 	other := journalOf(t, r.dir)
 	r.ok(r.j.End())
 	r.ok(other.End())
-	if _, err := os.Stat(r.j.volumes[0].store.Place.Path); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(r.j.Volumes[0].Store.Place.Path); !errors.Is(err, os.ErrNotExist) {
 		t.Error(err)
 	}
 }
@@ -98,12 +99,12 @@ func TestEndTwice(t *testing.T) {
 func TestEndWhileAnotherNodeEnds(t *testing.T) {
 	for at, steps := 1, 1; at <= steps; at++ {
 		r, _ := result(t)
-		other := journalOf(t, r.dir).volumes[0]
-		r.j.wg.Wait()
+		other := journalOf(t, r.dir).Volumes[0]
+		r.j.AwaitBackground()
 		steps = 0
-		r.j.env.Disk.Before = func(string) error {
+		r.j.Env.Disk.Before = func(string) error {
 			if steps++; steps == at {
-				if mark, err := other.store.OpenFile(store.Playing); err == nil {
+				if mark, err := other.Store.OpenFile(store.Playing); err == nil {
 					return mark.Close()
 				}
 			}
@@ -112,7 +113,7 @@ func TestEndWhileAnotherNodeEnds(t *testing.T) {
 		if err := r.j.End(); err != nil {
 			t.Fatalf("step %d: %v", at, err)
 		}
-		if _, err := os.Stat(other.store.Place.Path); !errors.Is(err, os.ErrNotExist) {
+		if _, err := os.Stat(other.Store.Place.Path); !errors.Is(err, os.ErrNotExist) {
 			t.Fatalf("step %d: the journals are still there (%v)", at, err)
 		}
 	}
@@ -131,7 +132,7 @@ func TestEndOnAllNodesAtOnce(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if left, err := filepath.Glob(filepath.Join(r.dir, "..", PlacePrefix+"*")); err != nil || len(left) > 0 {
+		if left, err := filepath.Glob(filepath.Join(r.dir, "..", record.PlacePrefix+"*")); err != nil || len(left) > 0 {
 			t.Fatalf("left behind: %s %v", left, err)
 		}
 	}
@@ -141,7 +142,7 @@ func TestEndOnAllNodesAtOnce(t *testing.T) {
 func dieOver(t *testing.T, r *rig) {
 	t.Helper()
 	dying, moved := journalOf(t, r.dir), 0
-	dying.env.Disk.Before = func(op string) error {
+	dying.Env.Disk.Before = func(op string) error {
 		if op == "rename" {
 			moved++
 		}
@@ -162,7 +163,7 @@ func TestOnlyHalfBack(t *testing.T) {
 		"finish": func(r *rig) error { return r.j.Finish() },
 		"forget": func(r *rig) error { return r.j.Forget(r.Context()) },
 		"unknown epoch": func(r *rig) error {
-			_, err := r.j.volumes[0].back(r.Context(), r.j.rollbackOf(r.j.volumes[0]), 9, "a")
+			_, err := playVolume(r.Context(), r.j.Volumes[0], r.j.rollbackOf(r.j.Volumes[0]), 9, "a")
 			return err
 		},
 	} {
@@ -193,7 +194,7 @@ func TestRanOn(t *testing.T) {
 // TestLostPlayer is killed while it takes over from a node that is lost, and has its lock.
 func TestLostPlayer(t *testing.T) {
 	r := newRig(t)
-	v := r.j.volumes[0]
+	v := r.j.Volumes[0]
 	lost, err := r.j.rollbackOf(v).MarkPlaying(t.Context())
 	r.ok(err)
 	defer func() { _ = lost.Close() }()
@@ -201,15 +202,15 @@ func TestLostPlayer(t *testing.T) {
 	at, stop := context.WithCancel(t.Context())
 	stop() // nobody has to wait for the lock
 	for step, killed := 1, true; killed; step++ {
-		r.j.env.Disk.Before = killAt(step)
+		r.j.Env.Disk.Before = killAt(step)
 		mark, err := r.j.rollbackOf(v).MarkPlaying(at)
 		if killed = errors.Is(err, errKilled); !killed {
 			r.ok(err)
 			r.ok(mark.Close())
 		}
-		if st, err := os.Stat(filepath.Join(v.store.Place.Path, store.Playing)); err != nil || st.Size() != 7 {
+		if st, err := os.Stat(filepath.Join(v.Store.Place.Path, store.Playing)); err != nil || st.Size() != 7 {
 			t.Fatalf("killed at step %d: the epoch is forgotten: %v", step, err)
 		}
 	}
-	r.j.env.Disk.Before = nil
+	r.j.Env.Disk.Before = nil
 }

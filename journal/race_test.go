@@ -24,6 +24,7 @@ import (
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/call"
 	"github.com/lampause/lampause/journal/internal/gate"
+	"github.com/lampause/lampause/journal/internal/record"
 )
 
 // TestNoHarmOnNodes is TestNoHarm with processes on several nodes that race for a few names and rename directories.
@@ -73,7 +74,7 @@ func newRace(t *testing.T, seed uint64) *race {
 
 func (w *race) equip() {
 	for _, n := range w.nodes {
-		n.j.volumes[0].store.Remote = w.remote
+		n.j.Volumes[0].Store.Remote = w.remote
 	}
 }
 
@@ -125,7 +126,7 @@ func (w *race) rollBack() {
 		n.start()
 	}
 	w.equip()
-	logs, _ := filepath.Glob(filepath.Join(w.j.volumes[0].store.Place.Path, "epoch-*", "sessions", "*")) // the pattern is good
+	logs, _ := filepath.Glob(filepath.Join(w.j.Volumes[0].Store.Place.Path, "epoch-*", "sessions", "*")) // the pattern is good
 	for _, name := range logs {                                                                          // a seed does not repeat its races
 		text, err := os.ReadFile(name)
 		w.Logf("%s: %q, %v", filepath.Base(filepath.Dir(filepath.Dir(name))), bytes.TrimRight(text, "\x00"), err)
@@ -276,7 +277,7 @@ func TestCreatedTogether(t *testing.T) {
 	const flags = unix.O_RDWR | unix.O_CREAT
 	r := newWatchedRig(t)
 	r.begin(1)
-	res, err := r.j.Prepare(call.Intent{Op: call.Open, Name: r.at("table").name(), Flags: flags, Caller: &self{trusts: true}})
+	res, err := r.j.Prepare(call.Intent{Op: call.Open, Name: callName(r.at("table")), Flags: flags, Caller: &self{trusts: true}})
 	r.ok(err)
 	var both [2]*os.File
 	for i, text := range []string{"job ", "them"} {
@@ -327,7 +328,7 @@ func TestTruncationWaitsForRename(t *testing.T) {
 	r.create("a", "old")
 	r.begin(1)
 	want, log := snapshot(t, r.dir), r.hold("a", appendFlags)
-	rename, err := r.j.Prepare(call.Intent{Op: call.Rename, Name: r.at("a").name(), To: r.at("b").name(), Caller: &self{trusts: true}})
+	rename, err := r.j.Prepare(call.Intent{Op: call.Rename, Name: callName(r.at("a")), To: callName(r.at("b")), Caller: &self{trusts: true}})
 	r.ok(err)
 	rename.Pending[0].Continue(func() bool { return os.Rename(r.path("a"), r.path("b")) == nil })
 	cut, err := r.j.Prepare(call.Intent{Op: call.Overwrite, Name: call.Name{Dir: int(log.Fd())}, Caller: &self{trusts: true}})
@@ -410,7 +411,7 @@ func TestReaderAndDescriptorUnderAnotherName(t *testing.T) {
 func TestUpdateIsOvertakenByTruncation(t *testing.T) {
 	r := newWatchedRig(t)
 	r.begin(1)
-	res, err := r.j.Prepare(call.Intent{Op: call.Open, Name: r.at("a").name(), Flags: unix.O_RDWR | unix.O_CREAT, Caller: &self{trusts: true}})
+	res, err := r.j.Prepare(call.Intent{Op: call.Open, Name: callName(r.at("a")), Flags: unix.O_RDWR | unix.O_CREAT, Caller: &self{trusts: true}})
 	r.ok(err)
 	r.create("a", "job")
 	ours, err := os.OpenFile(r.path("a"), unix.O_RDWR, 0)
@@ -429,7 +430,7 @@ func TestHeldFileIsReopenedAfterOutsider(t *testing.T) {
 	r := newWatchedRig(t)
 	r.create("a", "old")
 	open := func() *os.File {
-		res, err := r.j.Prepare(call.Intent{Op: call.Open, Name: r.at("a").name(), Flags: unix.O_RDWR, Caller: &self{trusts: true}})
+		res, err := r.j.Prepare(call.Intent{Op: call.Open, Name: callName(r.at("a")), Flags: unix.O_RDWR, Caller: &self{trusts: true}})
 		r.ok(err)
 		defer res.Finish()
 		f, err := os.OpenFile(r.path("a"), unix.O_RDWR, 0)
@@ -456,12 +457,12 @@ func TestSecondCopyFails(t *testing.T) {
 	first, second := w.nodes[0], w.nodes[1]
 	first.create("a", "old")
 	w.checkpoint()
-	v := second.j.volumes[0]
-	f, err := v.store.LookFresh(unix.AT_FDCWD, w.path("a"))
+	v := second.j.Volumes[0]
+	f, err := v.Store.LookFresh(unix.AT_FDCWD, w.path("a"))
 	w.ok(err)
-	second.j.env.Largest = 1
+	second.j.Env.Largest = 1
 	var unlock gate.Unlock
-	v.inEpoch(func(e *epoch) { unlock = e.store.LockFile(f.ID, false) })
+	v.InEpoch(func(e *record.Epoch) { unlock = e.Store.LockFile(f.ID, false) })
 	var wg sync.WaitGroup
 	wg.Go(func() { second.create("a", "second") })
 	time.Sleep(50 * time.Millisecond) // until it waits for the lock

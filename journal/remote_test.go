@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/internal/files/quota"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
@@ -28,7 +28,7 @@ func TestSillyRename(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
-			r.j.volumes[0].store.Remote = true
+			r.j.Volumes[0].Store.Remote = true
 			r.mkdir("d")
 			r.create("d/a", "a")
 			r.begin(1)
@@ -55,7 +55,7 @@ func TestSillyRename(t *testing.T) {
 func TestSillyAndNew(t *testing.T) {
 	r := newRig(t)
 	other := &rig{t, r.dir, journalOf(t, r.dir)}
-	r.j.volumes[0].store.Remote, other.j.volumes[0].store.Remote = true, true
+	r.j.Volumes[0].Store.Remote, other.j.Volumes[0].Store.Remote = true, true
 	r.begin(1)
 	want := snapshot(t, r.dir)
 	r.create("a", noise(4000))
@@ -71,8 +71,8 @@ func TestSillyAndNew(t *testing.T) {
 // leaves the top for all nodes to look at until the next epoch.
 func TestOutdate(t *testing.T) {
 	r := newRig(t)
-	v := r.j.volumes[0]
-	v.store.Remote = true
+	v := r.j.Volumes[0]
+	v.Store.Remote = true
 	r.mkdir("d")
 	r.mkdir("d/e")
 	r.create("d/e/a", "a")
@@ -80,7 +80,7 @@ func TestOutdate(t *testing.T) {
 	want := snapshot(t, r.dir)
 	r.add("d/e/a", "more")
 	var times int
-	r.j.env.Disk.Before = func(op string) error {
+	r.j.Env.Disk.Before = func(op string) error {
 		if op == "utimes" {
 			times++
 		}
@@ -92,23 +92,10 @@ func TestOutdate(t *testing.T) {
 	}
 	r.ok(r.j.Refresh(func() []string { return []string{r.at("gone").Name, r.at("d/e/a/no").Name} }))
 	for _, links := range []int{1, 0} {
-		if all, err := v.store.Links(store.RecheckPrefix); err != nil || len(all) != links {
+		if all, err := v.Store.Links(store.RecheckPrefix); err != nil || len(all) != links {
 			t.Errorf("%q, want %d (%v)", all, links, err)
 		}
 		r.begin(2)
-	}
-}
-
-func TestCachesNames(t *testing.T) {
-	for m, want := range map[quota.Mount]bool{
-		{Kind: "nfs4", Options: "rw,vers=4.2"}:                  true,
-		{Kind: "nfs", Options: "rw,lookupcache=pos"}:            true,
-		{Kind: "nfs4", Options: "rw,lookupcache=none,vers=4.2"}: false,
-		{Kind: "lustre"}: false,
-	} {
-		if cachesNames(m) != want {
-			t.Errorf("%+v: want %t", m, want)
-		}
 	}
 }
 
@@ -116,8 +103,8 @@ func TestCachesNames(t *testing.T) {
 // anew, and then says that nothing leads there.
 func TestAstray(t *testing.T) {
 	r := newRig(t)
-	v := r.j.volumes[0]
-	v.store.Remote = true
+	v := r.j.Volumes[0]
+	v.Store.Remote = true
 	r.mkdir("d")
 	r.mkdir("d/e")
 	r.begin(1)
@@ -126,17 +113,17 @@ func TestAstray(t *testing.T) {
 	r.ok(err)
 	defer d.Close()
 	r.ok(os.Rename(filepath.Join(r.dir, "d/e"), filepath.Join(r.dir, "d/moved")))
-	v.inEpoch(func(e *epoch) {
-		_, err = e.enter(d, false)
+	v.InEpoch(func(e *record.Epoch) {
+		_, err = e.Enter(d, false)
 		if !errors.Is(err, vfs.ErrMoved) {
 			t.Error(err)
 		}
 		for errors.Is(err, vfs.ErrMoved) {
-			_, err = e.enter(d, false)
+			_, err = e.Enter(d, false)
 		}
 	})
 	r.ok(err)
-	if told := v.store.Report.Take(); len(told) != 1 || !strings.Contains(told[0], "d/e was moved on another node") {
+	if told := v.Store.Report.Take(); len(told) != 1 || !strings.Contains(told[0], "d/e was moved on another node") {
 		t.Errorf("%q", told)
 	}
 }
@@ -146,12 +133,12 @@ func TestFlush(t *testing.T) {
 	r := newRig(t)
 	server := make(chan struct{})
 	var asked atomic.Int32
-	r.j.env.Disk.Before = func(string) error { asked.Add(1); <-server; return nil }
+	r.j.Env.Disk.Before = func(string) error { asked.Add(1); <-server; return nil }
 	r.ok(r.j.Flush(t.Context(), noWriters))
 	if asked.Load() > 0 {
 		t.Error("the disk is this machine's own")
 	}
-	r.j.volumes[0].store.Remote = true
+	r.j.Volumes[0].Store.Remote = true
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	if err := r.j.Flush(ctx, noWriters); !errors.Is(err, context.Canceled) {
@@ -159,7 +146,7 @@ func TestFlush(t *testing.T) {
 	}
 	close(server)
 	r.ok(r.j.Flush(t.Context(), noWriters))
-	r.j.wg.Wait() // for the first request, which was given up
+	r.j.AwaitBackground() // for the first request, which was given up
 	if n := asked.Load(); n != 2 {
 		t.Errorf("asked %d times", n)
 	}
@@ -170,18 +157,18 @@ func TestFlush(t *testing.T) {
 func TestFlushInTheBackground(t *testing.T) {
 	r := newRig(t)
 	r.begin(1)
-	v := r.j.volumes[0]
-	v.store.Remote = true
+	v := r.j.Volumes[0]
+	v.Store.Remote = true
 	server, asked := make(chan struct{}), make(chan struct{})
-	r.j.env.Disk.Before = func(op string) error {
+	r.j.Env.Disk.Before = func(op string) error {
 		if op == "sync" {
 			close(asked)
 			<-server
 		}
 		return nil
 	}
-	place := v.store.Place.FD
-	v.store.Place.FD = -1
+	place := v.Store.Place.FD
+	v.Store.Place.FD = -1
 	flushed := make(chan error)
 	go func() { flushed <- r.j.Flush(context.WithoutCancel(t.Context()), noWriters) }()
 	select {
@@ -189,7 +176,7 @@ func TestFlushInTheBackground(t *testing.T) {
 	case err := <-flushed:
 		t.Fatalf("the server was not asked: %v", err)
 	}
-	v.store.Place.FD = place
+	v.Store.Place.FD = place
 	r.create("a", "changed meanwhile")
 	close(server)
 	r.ok(<-flushed)
@@ -199,7 +186,7 @@ func TestFlushInTheBackground(t *testing.T) {
 // somebody else stays.
 func TestMark(t *testing.T) {
 	r := newGuest(t)
-	mark := filepath.Join(r.dir, tried)
+	mark := filepath.Join(r.dir, record.TriedName)
 	r.ok(os.Symlink("theirs", mark))
 	r.ok(SetTried(r.dir, "by a test"))
 	if b, err := os.ReadFile(filepath.Join(r.dir, "theirs")); string(b) != "theirs" {
@@ -233,14 +220,14 @@ func TestMark(t *testing.T) {
 // TestUntried warns of a file system of the network until somebody has tried it.
 func TestUntried(t *testing.T) {
 	r := newRig(t)
-	v := r.j.volumes[0]
-	if w := v.untried(); len(w) > 0 {
+	v := r.j.Volumes[0]
+	if w := v.Untried(); len(w) > 0 {
 		t.Errorf("of the disk of this machine: %q", w)
 	}
-	v.store.Remote = true
+	v.Store.Remote = true
 	warned := func(want int) {
 		t.Helper()
-		if w := v.untried(); len(w) != want {
+		if w := v.Untried(); len(w) != want {
 			t.Errorf("%d warnings, want %d: %q", len(w), want, w)
 		}
 	}
@@ -248,7 +235,7 @@ func TestUntried(t *testing.T) {
 	above := filepath.Dir(r.dir)
 	r.ok(SetTried(above, "by a test"))
 	warned(0)
-	r.ok(os.WriteFile(filepath.Join(above, tried), []byte("another kind by a test"), 0o600))
+	r.ok(os.WriteFile(filepath.Join(above, record.TriedName), []byte("another kind by a test"), 0o600))
 	warned(1)
 	r.ok(SetTried(above, ""))
 	r.ok(SetTried(above, ""))
@@ -260,13 +247,13 @@ func noWriters() []Writer { return nil }
 // BeeGFS keeps the last writes to an open file where syncfs(2) does not send them.
 func TestFlushSyncsOpenFiles(t *testing.T) {
 	r := newRig(t)
-	r.j.volumes[0].store.Remote = true
+	r.j.Volumes[0].Store.Remote = true
 	r.create("log", "1")
 	f, err := os.OpenFile(filepath.Join(r.dir, "log"), os.O_WRONLY|os.O_APPEND, 0)
 	r.ok(err)
 	defer f.Close()
 	var synced atomic.Int32
-	r.j.env.Disk.Before = func(string) error { synced.Add(1); return nil }
+	r.j.Env.Disk.Before = func(string) error { synced.Add(1); return nil }
 	r.ok(r.j.Flush(t.Context(), func() []Writer { return []Writer{{File: procfs.OwnFD(int(f.Fd())), Append: true}} }))
 	if n := synced.Load(); n != 2 {
 		t.Errorf("%d requests, want one for the file system and one for the file", n)
@@ -284,7 +271,7 @@ func TestOpenFilesCannotMove(t *testing.T) {
 		r.create("log", "")
 		r.create("input", "new")
 		refused := 0
-		r.j.env.Disk.Before = func(op string) error {
+		r.j.Env.Disk.Before = func(op string) error {
 			if op != "rename" || !bytes.Contains(debug.Stack(), []byte(".MoveDir(")) { // the others are of directories
 				return nil
 			}
@@ -297,7 +284,7 @@ func TestOpenFilesCannotMove(t *testing.T) {
 		if same(t, want, snapshot(t, r.dir)); refused == 0 {
 			t.Error("nothing was moved")
 		}
-		r.j.wg.Wait() // for the sweep
-		r.j.env.Disk.Before = nil
+		r.j.AwaitBackground() // for the sweep
+		r.j.Env.Disk.Before = nil
 	}
 }

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -14,16 +14,6 @@ import (
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
-
-// Removed returns a name for a file that a program removed and still has open: it is in a
-// journal now, and will not stay there. "" for all other paths.
-func Removed(path string) string {
-	dir, in, found := strings.Cut(path, "/"+PlacePrefix)
-	if !found {
-		return ""
-	}
-	return filepath.Join(dir, filepath.Base(in))
-}
 
 // Remove is End for a caller without an open Journal. No program that c belongs to may still run,
 // on any node. Remove creates nothing, and missing journals are no error.
@@ -35,18 +25,18 @@ func Remove(c Config) error {
 	}
 	j := newJournal(c, true)
 	var errs []error
-	awaited := slices.ContainsFunc(c.places(), isAwaited)
-	for _, name := range c.allPlaces() {
+	awaited := slices.ContainsFunc(c.Places(), isAwaited)
+	for _, name := range c.AllPlaces() {
 		place, err := vfs.OpenDir(unix.AT_FDCWD, name)
 		if err == unix.ENOENT || err == unix.ENOTDIR {
 			continue
 		}
 		if err == nil {
-			v := j.newVolume(place.Mount)
-			v.store.Place, v.store.Remote, v.store.Format = place, vfs.IsRemote(place), 1
-			j.addVolume(v)
-			if v.findRoots(c); len(v.store.Roots) > 0 || !awaited {
-				err = v.remove(j.rollbackOf(v))
+			v := j.NewVolume(place.Mount)
+			v.Store.Place, v.Store.Remote, v.Store.Format = place, vfs.IsRemote(place), 1
+			j.AddVolume(v)
+			if v.FindRoots(c); len(v.Store.Roots) > 0 || !awaited {
+				err = removePlace(v, j.rollbackOf(v))
 			}
 		}
 		if err != nil {
@@ -56,18 +46,10 @@ func Remove(c Config) error {
 	return errors.Join(append(errs, j.Close())...)
 }
 
-// places lists where the journals may be.
-func (c Config) places() (all []string) {
-	for _, dir := range c.Dirs {
-		all = append(all, filepath.Join(filepath.Dir(dir), PlacePrefix+c.Key), filepath.Join(dir, PlacePrefix+c.Key))
-	}
-	return all
-}
-
 // AsideDirs lists the directories in which rollbacks may have set data of a job aside. They exist
 // only while they hold something, and outlive the journals.
 func AsideDirs(c Config) (all []string) {
-	for _, place := range c.places() {
+	for _, place := range c.Places() {
 		if dir := store.AsideDir(c.Key, place); !slices.Contains(all, dir) {
 			all = append(all, dir)
 			all = append(all, aside.Linked(dir+".")...)
@@ -93,7 +75,7 @@ func Unkeep(c Config, dir string) error {
 		return err
 	}
 	var errs []error
-	for _, name := range c.places() {
+	for _, name := range c.Places() {
 		link := filepath.Join(name, stored)
 		if to, err := os.Readlink(link); err == nil && to == dir {
 			errs = append(errs, os.Remove(link))
@@ -111,7 +93,7 @@ func Needed(c Config) (kept, open bool, err error) {
 		return false, false, err
 	}
 	var errs []error
-	for _, name := range c.places() {
+	for _, name := range c.Places() {
 		_, err := os.Lstat(filepath.Join(name, stored))
 		kept = kept || err == nil
 		if err != nil && !vfs.Absent(err) {
@@ -129,38 +111,13 @@ func Needed(c Config) (kept, open bool, err error) {
 	return kept, open, errors.Join(errs...)
 }
 
-// findRoots opens the covered directories. During a playback a directory may have no name.
-func (v *volume) findRoots(c Config) {
-	v.store.IDs = store.ReadIdentifier(v.store.Place.FD, "")
-	v.store.Place.IDs = v.store.IDs
-	for _, t := range treesIn(v.store.Place.Path) {
-		if t.place == v.store.Place.Path {
-			v.store.Followed = append(v.store.Followed, t.root)
-		}
-	}
-	if len(v.store.Followed) > 0 && !slices.Contains(c.places(), v.store.Place.Path) {
-		return
-	}
-	for _, dir := range c.Dirs {
-		r, err := c.openRoot(dir)
-		if err != nil {
-			r = vfs.Dir{FD: -1, Mount: v.store.Mount, Path: dir}
-		}
-		if r.Mount != v.store.Mount {
-			r.Close()
-			continue
-		}
-		v.store.Roots = append(v.store.Roots, r)
-	}
-}
-
 // Existing lists the directories of the journals, and reports whether a rollback has begun in one of them and
 // not finished. It changes nothing.
 //
 // Expected errors: those of CheckVersion and of the file system.
 func Existing(c Config) (dirs []string, unfinished bool, _ error) {
 	errs := []error{CheckVersion(c)}
-	for _, place := range slices.Compact(slices.Sorted(slices.Values(c.allPlaces()))) {
+	for _, place := range slices.Compact(slices.Sorted(slices.Values(c.AllPlaces()))) {
 		if _, err := os.Lstat(place); vfs.Absent(err) {
 			continue
 		}
@@ -172,4 +129,15 @@ func Existing(c Config) (dirs []string, unfinished bool, _ error) {
 		}
 	}
 	return dirs, unfinished, errors.Join(errs...)
+}
+
+// SharedDir returns a path for a directory that all nodes of a job see, and that is removed with its journals;
+// "" if it has no journal. Files in that directory count as deleted.
+func SharedDir(c Config) string {
+	for _, place := range c.Places() {
+		if unix.Access(place, unix.W_OK) == nil {
+			return path.Join(place, store.Files)
+		}
+	}
+	return ""
 }

@@ -1,6 +1,10 @@
 package journal
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lampause/lampause/journal/internal/record"
+)
 
 // A file that the program removed has a name beside those that it can make files at.
 func TestRemoved(t *testing.T) {
@@ -10,7 +14,7 @@ func TestRemoved(t *testing.T) {
 		"/data/run/a":            "",
 		"/data/run/.lampausen/a": "",
 	} {
-		if got := Removed(path); got != want {
+		if got := record.Removed(path); got != want {
 			t.Errorf("%s: %q, want %q", path, got, want)
 		}
 	}

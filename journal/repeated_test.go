@@ -68,7 +68,7 @@ func TestNewFilesTakeOneInode(t *testing.T) {
 	r.begin(1)
 	count := func() int {
 		inodes := map[uint64]bool{}
-		r.ok(filepath.Walk(filepath.Join(r.j.volumes[0].store.Place.Path, store.EpochName(1)), func(_ string, f fs.FileInfo, err error) error {
+		r.ok(filepath.Walk(filepath.Join(r.j.Volumes[0].Store.Place.Path, store.EpochName(1)), func(_ string, f fs.FileInfo, err error) error {
 			if err == nil && f.Mode()&fs.ModeSymlink != 0 {
 				inodes[f.Sys().(*syscall.Stat_t).Ino] = true
 			}

@@ -20,7 +20,7 @@ import (
 // Expected errors: those of the file system.
 func ListRewrites(c Config, e job.Epoch) (map[uint64][]fileid.Change, error) {
 	byDevice, seen := map[uint64][]fileid.Change{}, map[fileid.ID]bool{}
-	for _, place := range c.allPlaces() {
+	for _, place := range c.AllPlaces() {
 		dir := path.Join(place, store.EpochName(e))
 		st, err := vfs.StatFresh(unix.AT_FDCWD, dir)
 		id := fileid.ID{Dev: unix.Mkdev(st.Dev_major, st.Dev_minor), Ino: st.Ino}
@@ -52,8 +52,8 @@ func KeepCtimes(c Config, before map[string]int64) error {
 	if err != nil {
 		return nil //nolint:nilerr // the rollback reports a journal that cannot be opened
 	}
-	for _, v := range j.volumes {
-		err = errors.Join(err, playback.RecordCtimes(v.store, before))
+	for _, v := range j.Volumes {
+		err = errors.Join(err, playback.RecordCtimes(v.Store, before))
 	}
 	return errors.Join(err, j.Close())
 }

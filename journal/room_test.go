@@ -18,9 +18,9 @@ func TestNoRoomForTheLoss(t *testing.T) {
 	r.create("a", "contents")
 	r.begin(1)
 	r.ok(r.j.Note(r.at("a"), Attributes))
-	r.j.env.Quick = 0
+	r.j.Env.Quick = 0
 	steps := 0
-	r.j.env.Disk.Before = func(op string) error {
+	r.j.Env.Disk.Before = func(op string) error {
 		if steps++; steps > 100 {
 			t.Fatal("the call never ends")
 		}
@@ -30,14 +30,14 @@ func TestNoRoomForTheLoss(t *testing.T) {
 		return nil
 	}
 	r.patch("a", "x")
-	v := r.j.volumes[0]
-	if told := v.store.Report.Take(); len(told) != 1 {
+	v := r.j.Volumes[0]
+	if told := v.Store.Report.Take(); len(told) != 1 {
 		t.Errorf("told: %q", told)
 	}
 	for i := range 5000 {
-		v.store.Report.Tell(fmt.Sprint(i))
+		v.Store.Report.Tell(fmt.Sprint(i))
 	}
-	if n := len(v.store.Report.Take()); n > 1001 {
+	if n := len(v.Store.Report.Take()); n > 1001 {
 		t.Errorf("%d lines", n)
 	}
 }
@@ -50,14 +50,14 @@ func TestNoRoomForTheFile(t *testing.T) {
 		r.create("a", "old")
 		r.begin(1)
 		r.ok(r.j.Note(r.at("a"), Attributes))
-		r.j.env.Disk.Before = func(op string) error {
+		r.j.Env.Disk.Before = func(op string) error {
 			if slices.Contains(full, op) {
 				return unix.ENOSPC
 			}
 			return nil
 		}
 		r.unlink("a")
-		r.j.env.Disk.Before = nil
+		r.j.Env.Disk.Before = nil
 		r.create("a", "new")
 		r.back(1, "a")
 		all, err := filepath.Glob(filepath.Join(r.dir, "a*"))
@@ -75,19 +75,19 @@ func TestRoomBesideTheStubborn(t *testing.T) {
 	r := newRig(t)
 	r.begin(1)
 	r.begin(2)
-	v := r.j.volumes[0]
-	v.store.Oldest = 2
+	v := r.j.Volumes[0]
+	v.Store.Oldest = 2
 	r.create("stubborn", "")
-	r.ok(v.store.Discard(unix.AT_FDCWD, r.dir+"/stubborn"))
+	r.ok(v.Store.Discard(unix.AT_FDCWD, r.dir+"/stubborn"))
 	refused := false
-	r.j.env.Disk.Before = func(op string) error {
+	r.j.Env.Disk.Before = func(op string) error {
 		if op == "unlink" && !refused {
 			refused = true
 			return unix.EIO
 		}
 		return nil
 	}
-	if !v.store.Space.MakeRoom() || v.store.Has(1) {
+	if !v.Store.Space.MakeRoom() || v.Store.Has(1) {
 		t.Error("an epoch that nobody needs takes room")
 	}
 }
@@ -104,11 +104,11 @@ func TestDropOnAFullDisk(t *testing.T) {
 	kept := func(want ...job.Epoch) {
 		t.Helper()
 		r.ok(r.j.Drop(1))
-		if all, err := r.j.volumes[0].store.Epochs(); err != nil || !slices.Equal(all, want) {
+		if all, err := r.j.Volumes[0].Store.Epochs(); err != nil || !slices.Equal(all, want) {
 			t.Errorf("epochs %v, want %v: %v", all, want, err)
 		}
 	}
-	if !r.j.volumes[0].store.Space.NearlyFull() { // the test's own disk may be
+	if !r.j.Volumes[0].Store.Space.NearlyFull() { // the test's own disk may be
 		kept(1, 2, 3, 4)
 	}
 	r.limit(r.j, 1<<20, 0)

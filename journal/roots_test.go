@@ -28,8 +28,8 @@ func TestRenamedDirectory(t *testing.T) {
 			if spare {
 				r.j = journalOf(t, r.dir)
 			}
-			if notes := r.back(1, "a"); len(notes) > 0 || !slices.Equal(RestoredDirs(r.j.cfg), []string{r.dir, now}) {
-				t.Errorf("%s, spare %v: notes %q, restored %q", to, spare, notes, RestoredDirs(r.j.cfg))
+			if notes := r.back(1, "a"); len(notes) > 0 || !slices.Equal(RestoredDirs(r.j.Config), []string{r.dir, now}) {
+				t.Errorf("%s, spare %v: notes %q, restored %q", to, spare, notes, RestoredDirs(r.j.Config))
 			}
 			same(t, want, snapshot(t, now))
 			same(t, other, snapshot(t, r.dir))
@@ -44,7 +44,7 @@ func TestDirectoryMovedFarAway(t *testing.T) {
 	far := filepath.Join(filepath.Dir(r.dir), "a/b/c/d/e")
 	r.ok(os.MkdirAll(far, 0o755))
 	r.ok(os.Rename(r.dir, far+"/work"))
-	if found, err := Conflicts(r.j.cfg, 1); err != nil || len(found) != 1 || found[0].Path != r.dir {
+	if found, err := Conflicts(r.j.Config, 1); err != nil || len(found) != 1 || found[0].Path != r.dir {
 		t.Errorf("conflicts: %v, %v", found, err)
 	}
 	r.ok(os.Mkdir(r.dir, 0o755))

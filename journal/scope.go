@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -8,6 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/planner"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
@@ -17,7 +20,7 @@ import (
 // absolute and have no links; home may be empty.
 func Scope(work, named []string, home string) (c Config, unseen []string) {
 	dirs := slices.Concat(named, slices.DeleteFunc(slices.Clone(work), func(dir string) bool { return unfit(dir) != "" }))
-	if len(dirs) == 0 && path.IsAbs(home) && unfit(home) == "" && writable(home) {
+	if len(dirs) == 0 && path.IsAbs(home) && unfit(home) == "" && record.Writable(home) {
 		c.Dirs = []string{home}
 	} else {
 		c.Dirs = outermost(dirs)
@@ -28,7 +31,7 @@ func Scope(work, named []string, home string) (c Config, unseen []string) {
 		}
 	}
 	if job.Within(home, c.Dirs) { // the user's other jobs run what this one has compiled into a cache
-		for _, name := range homeCaches {
+		for _, name := range record.HomeCaches {
 			cache := path.Join(home, name)
 			if !slices.ContainsFunc(dirs, func(dir string) bool { return vfs.Below(dir, cache) }) {
 				c.Exempt = append(c.Exempt, cache)
@@ -36,15 +39,6 @@ func Scope(work, named []string, home string) (c Config, unseen []string) {
 		}
 	}
 	return c, unseen
-}
-
-var homeCaches = []string{".cache", ".ccache", ".nv"}
-
-// Caches returns those of Exempt that Scope adds for a home directory.
-func (c Config) Caches() []string {
-	return slices.DeleteFunc(slices.Clone(c.Exempt), func(p string) bool {
-		return !job.Within(p, c.Dirs) || !slices.Contains(homeCaches, path.Base(p))
-	})
 }
 
 // sharedMemory has the segments of MPI libraries, which belong to the images.
@@ -58,13 +52,11 @@ func unfit(dir string) string {
 		return "the whole file tree"
 	case dir == sharedMemory:
 		return "shared memory"
-	case unix.Access(dir, unix.F_OK) == nil && !writable(dir) && !writable(path.Dir(dir)):
+	case unix.Access(dir, unix.F_OK) == nil && !record.Writable(dir) && !record.Writable(path.Dir(dir)):
 		return "read-only"
 	}
 	return ""
 }
-
-func writable(dir string) bool { return unix.Access(dir, unix.W_OK|unix.X_OK) == nil }
 
 // outermost returns the directories that are below no other one.
 func outermost(dirs []string) (out []string) {
@@ -74,4 +66,39 @@ func outermost(dirs []string) (out []string) {
 		}
 	}
 	return out
+}
+
+// LostDirs lists the covered directories that have journals, and cannot be found.
+func LostDirs(c Config) (lost []job.Conflict) {
+	for _, name := range c.Dirs {
+		r, err := c.OpenRoot(name)
+		if r.Close(); vfs.Absent(err) && len(c.RootIDs(name)) > 0 {
+			lost = append(lost, job.Conflict{Path: name, What: planner.WasRemoved + ": give it this name again"})
+		}
+	}
+	return lost
+}
+
+// RestoredDirs returns the directories whose files a rollback restores. One that was renamed has both paths.
+func RestoredDirs(c Config) (dirs []string) {
+	for _, name := range c.Dirs {
+		r, _ := c.OpenRoot(name) // a playback may be moving it
+		if !errors.Is(vfs.TellsApart(r), vfs.ErrOverlay) {
+			dirs = append(dirs, name)
+			if now, err := vfs.PathOf(r.FD); err == nil && now != r.Path {
+				dirs = append(dirs, now)
+			}
+		}
+		r.Close()
+	}
+	return dirs
+}
+
+// FollowedDirs returns the directories beside Config.Dirs below which a rollback restores the files that the job has
+// changed, except caches and temporary files.
+func FollowedDirs(c Config) (dirs []string) {
+	for _, t := range c.Trees() {
+		dirs = append(dirs, t.Root)
+	}
+	return dirs
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal/internal/record"
 )
 
 // find opens the journals of a rig as another process does.
@@ -77,7 +78,7 @@ func TestFind(t *testing.T) {
 	if _, err := Find(Config{Dirs: []string{r.dir}, Key: "none"}); !errors.Is(err, fs.ErrNotExist) {
 		t.Error(err)
 	}
-	if left, _ := filepath.Glob(filepath.Join(r.dir, "..", PlacePrefix+"none")); len(left) > 0 {
+	if left, _ := filepath.Glob(filepath.Join(r.dir, "..", record.PlacePrefix+"none")); len(left) > 0 {
 		t.Errorf("made %v", left)
 	}
 }
@@ -123,7 +124,7 @@ func TestAbandonedEpoch(t *testing.T) {
 	for _, remote := range []bool{false, true} {
 		r := newRig(t)
 		a, b := r.j, journalOf(t, r.dir)
-		a.volumes[0].store.Remote, b.volumes[0].store.Remote = remote, remote
+		a.Volumes[0].Store.Remote, b.Volumes[0].Store.Remote = remote, remote
 		r.create("f", "before")
 		r.create("g", "before")
 		for _, j := range []*Journal{a, b} {
@@ -144,7 +145,7 @@ func TestAbandonedEpoch(t *testing.T) {
 		r.unlink("g")
 		r.back(2, "x")
 		same(t, want, snapshot(t, r.dir))
-		if _, err := b.Begin(t.Context(), 1, 0, nil); !errors.Is(err, errLate) {
+		if _, err := b.Begin(t.Context(), 1, 0, nil); !errors.Is(err, record.ErrLate) {
 			t.Errorf("an epoch before the newest: %v", err)
 		}
 	}
@@ -158,8 +159,8 @@ func TestEpochDuringCopy(t *testing.T) {
 	r.begin(2)
 	want := snapshot(t, r.dir)
 	other, done := &rig{t, r.dir, b}, make(chan struct{})
-	a.env.Quick = -1
-	a.volumes[0].store.NeedsBlocks()
+	a.Env.Quick = -1
+	a.Volumes[0].Store.NeedsBlocks()
 	r.mkdir("first")
 	r.whileCopying(func() { r.patch("f", "a") }, func() {
 		go func() {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/internal/kernel/filesys"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
@@ -34,7 +35,7 @@ func Snapshot(dir string) (map[string]string, error) {
 		if err != nil {
 			return err
 		}
-		if strings.HasPrefix(d.Name(), PlacePrefix) || strings.HasPrefix(d.Name(), aside.Prefix) {
+		if strings.HasPrefix(d.Name(), record.PlacePrefix) || strings.HasPrefix(d.Name(), aside.Prefix) {
 			return filepath.SkipDir
 		}
 		if vfs.IsSilly(d.Name()) {

@@ -116,7 +116,7 @@ func TestStaleDirectory(t *testing.T) {
 	vfs.AskAgain(unix.AT_FDCWD, r.at("d").Name)
 	r.begin(1)
 	r.ok(r.j.Chmod(At{Dir: d.FD, Name: "a"}, 0o400, 0))
-	if told := r.j.volumes[0].store.Report.Take(); len(told) != 1 || !strings.Contains(told[0], "was moved on another node") {
+	if told := r.j.Volumes[0].Store.Report.Take(); len(told) != 1 || !strings.Contains(told[0], "was moved on another node") {
 		t.Errorf("%q", told)
 	}
 }

@@ -11,25 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
-
-// Start begins epoch 0, which preserves the files as they are before the job runs. Each node calls it
-// before it starts a process; those of other nodes may run already.
-//
-// Expected errors: those of the file system.
-func (j *Journal) Start(ctx context.Context) error {
-	defer j.standStill()()
-	var errs []error
-	for _, v := range j.volumes {
-		v.quiesce()
-		v.inUse.Store(true)
-		if err := v.begin(ctx, 0, j.stores); err != nil {
-			errs = append(errs, fmt.Errorf("files in %s cannot be rolled back before the first checkpoint: %w", v.store.Dirs()[0], err))
-		}
-	}
-	return errors.Join(errs...)
-}
 
 // keptStart is a link beside the epochs, from KeepStart until ReleaseStart.
 const keptStart = "keep-start"
@@ -45,8 +29,8 @@ func KeepStart(ctx context.Context, c Config) error {
 		return err
 	}
 	err = j.Start(ctx)
-	for _, v := range j.volumes {
-		err = errors.Join(err, j.env.Disk.Symlink("-", v.store.Place.FD, keptStart))
+	for _, v := range j.Volumes {
+		err = errors.Join(err, j.Env.Disk.Symlink("-", v.Store.Place.FD, keptStart))
 	}
 	return errors.Join(err, j.Close())
 }
@@ -76,7 +60,7 @@ func makeLinks(c Config, name, target string) error {
 		return err
 	}
 	var errs []error
-	for _, place := range c.places() {
+	for _, place := range c.Places() {
 		err := os.Symlink(target, filepath.Join(place, name))
 		if err != nil && !vfs.Absent(err) && !errors.Is(err, fs.ErrExist) {
 			errs = append(errs, fmt.Errorf("journal: %w", err))
@@ -90,7 +74,7 @@ func removeLinks(c Config, name string) error {
 		return err
 	}
 	var errs []error
-	for _, place := range c.places() {
+	for _, place := range c.Places() {
 		link := filepath.Join(place, name)
 		if _, err := os.Lstat(link); !vfs.Absent(err) { // a read-only disk refuses to remove even what is missing
 			errs = append(errs, os.Remove(link))
@@ -99,8 +83,8 @@ func removeLinks(c Config, name string) error {
 	return errors.Join(errs...)
 }
 
-func (v *volume) keepsStart() bool {
-	_, err := vfs.StatFresh(v.store.Place.FD, keptStart)
+func keepsStart(v *record.Volume) bool {
+	_, err := vfs.StatFresh(v.Store.Place.FD, keptStart)
 	return err == nil
 }
 

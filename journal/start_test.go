@@ -18,7 +18,7 @@ func TestRollbackToStartIsCompleted(t *testing.T) {
 		r.create("result", "new")
 		changed := snapshot(t, r.dir)
 		dying := journalOf(t, r.dir)
-		dying.env.Disk.Before = killAt(at)
+		dying.Env.Disk.Before = killAt(at)
 		_, err := dying.Back(t.Context(), 0, "a")
 		killed = errors.Is(err, errKilled)
 		r.ok(r.j.Finish())
@@ -32,15 +32,15 @@ func TestRollbackToStartIsCompleted(t *testing.T) {
 func TestKeptStart(t *testing.T) {
 	r := newRig(t)
 	want := snapshot(t, r.dir)
-	r.ok(KeepStart(t.Context(), r.j.cfg))
+	r.ok(KeepStart(t.Context(), r.j.Config))
 	r.create("early", "a")
 	r.begin(1)
 	r.create("late", "b")
-	r.ok(errors.Join(r.j.Drop(1), r.j.End(), Remove(r.j.cfg)))
+	r.ok(errors.Join(r.j.Drop(1), r.j.End(), Remove(r.j.Config)))
 	_, err := r.j.Back(t.Context(), 0, "a")
 	r.ok(err)
 	same(t, want, snapshot(t, r.dir))
-	r.ok(errors.Join(ReleaseStart(r.j.cfg), r.j.End()))
+	r.ok(errors.Join(ReleaseStart(r.j.Config), r.j.End()))
 	if r.j.Has(0) {
 		t.Error("the start is kept after its release")
 	}

@@ -9,31 +9,13 @@ import (
 	"path/filepath"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal/internal/playback"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // stopTime bounds RecordStop, as a stop happens close to a time limit.
 const stopTime = 5 * time.Second
-
-func (j *Journal) heartbeat(ctx context.Context) {
-	for !j.env.Found {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(playback.HeartbeatEvery):
-		}
-		j.mu.RLock()
-		for _, v := range j.volumes {
-			_ = unix.UtimesNanoAt(v.store.Place.FD, store.Counter, nil, 0) // gone with the journals
-		}
-		j.mu.RUnlock()
-	}
-}
 
 // RecordStop records how a job that can be restarted has left the files that a rollback would
 // restore. It does nothing while a process has the journals open, if there are none, or if the job has not
@@ -54,9 +36,9 @@ func RecordStop(cfg Config) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
 	defer cancel()
-	for _, v := range j.volumes {
+	for _, v := range j.Volumes {
 		if failed := errors.Join(j.rollbackOf(v).RecordStop(ctx), j.logsOf(v).RecordStop()); failed != nil && !vfs.Vanished(failed) {
-			err = errors.Join(err, fmt.Errorf("journal: record the state of the files in %s: %w", v.store.Place.Path, failed))
+			err = errors.Join(err, fmt.Errorf("journal: record the state of the files in %s: %w", v.Store.Place.Path, failed))
 		}
 	}
 	return errors.Join(err, j.Close())
@@ -76,7 +58,7 @@ func MarkUnattended(c Config, to job.Epoch, frozen bool) error {
 		text = store.EpochName(to)
 	}
 	var errs []error
-	for _, place := range c.allPlaces() {
+	for _, place := range c.AllPlaces() {
 		link := filepath.Join(place, store.Unattended)
 		if was, _ := os.Readlink(link); was == text {
 			continue

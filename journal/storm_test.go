@@ -29,9 +29,9 @@ func newStorm(t *testing.T, dir string, seed uint64, actors int) *storm {
 	for i := range actors {
 		a := NewActor(openJournal(t, Config{Dirs: []string{dir}, Key: "test", Block: 16}), dir, seed, uint64(i))
 		t.Cleanup(func() { _ = a.Close() })
-		a.j.volumes[0].store.Remote = seed%2 == 1 // the ways of a file system of the network
+		a.j.Volumes[0].Store.Remote = seed%2 == 1 // the ways of a file system of the network
 		if seed%4 > 1 {                           // small files are treated as large ones
-			a.j.env.Quick = 0
+			a.j.Env.Quick = 0
 		}
 		s.actors = append(s.actors, a)
 	}
@@ -101,7 +101,7 @@ func TestStorm(t *testing.T) {
 				s.blow(30)
 				for n := range 3 { // nodes that die over it
 					dying := journalOf(t, dir)
-					dying.env.Disk.Before = killAt(1 + s.actors[0].rnd.IntN(150))
+					dying.Env.Disk.Before = killAt(1 + s.actors[0].rnd.IntN(150))
 					_, err := dying.Back(t.Context(), epochOf(to), fmt.Sprint(i, "dying", n))
 					if err != nil && !errors.Is(err, errKilled) {
 						t.Fatal(err)
@@ -156,7 +156,7 @@ func killOnce(t *testing.T, before, after func(r *rig), at int) (killed bool) {
 	r.begin(2)
 	after(r)
 	dying := journalOf(t, r.dir)
-	dying.env.Disk.Before = killAt(at)
+	dying.Env.Disk.Before = killAt(at)
 	_, err := dying.Back(context.Background(), 1, "first")
 	if killed = errors.Is(err, errKilled); !killed && err != nil {
 		t.Fatal(err)

@@ -63,8 +63,7 @@ func journalWith(t *testing.T, cfg Config) *Journal {
 }
 
 func stopPeriodicChecks(j *Journal) {
-	j.stop()
-	j.watching.Wait()
+	j.StopWatching()
 }
 
 // openJournal opens a journal as a pod does, and closes it when the test ends.

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/record"
 )
 
 // caller makes the calls of a program in a directory: through a journal, or as they are.
@@ -30,11 +31,11 @@ type twinCall struct {
 }
 
 func (c *caller) do(k twinCall) string {
-	fd, err := -1, error(ErrOutside)
+	fd, err := -1, error(record.ErrOutside)
 	if c.j != nil {
 		fd, err = k.noted(c)
 	}
-	if errors.Is(err, ErrOutside) {
+	if errors.Is(err, record.ErrOutside) {
 		fd, err = k.direct(c)
 	}
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/base/statefile"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/store"
 )
 
@@ -16,9 +17,9 @@ import (
 //
 // Expected errors: one that names the journals and their version.
 func CheckVersion(c Config) error {
-	places := c.places()
+	places := c.Places()
 	for _, dir := range c.Dirs { // where Open looks if dir is a symlink
-		places = append(places, dir+"/../"+PlacePrefix+c.Key)
+		places = append(places, dir+"/../"+record.PlacePrefix+c.Key)
 	}
 	for _, place := range places {
 		if err := store.CheckVersionLink(unix.AT_FDCWD, place+"/"+store.VersionLink, place); errors.Is(err, statefile.ErrNewer) {

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/store"
 	"github.com/lampause/lampause/test/formattest"
 	"github.com/lampause/lampause/test/progtest"
@@ -17,7 +18,7 @@ func TestJournalVersions(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			top := t.TempDir()
 			c := Config{Dirs: []string{filepath.Join(top, "work")}, Key: "key"}
-			file, link := filepath.Join(top, "work", "file"), filepath.Join(top, PlacePrefix+c.Key, store.VersionLink)
+			file, link := filepath.Join(top, "work", "file"), filepath.Join(top, record.PlacePrefix+c.Key, store.VersionLink)
 			formattest.Write(t, file, "text")
 			j, err := Open(c)
 			formattest.Must(t, err)
@@ -55,7 +56,7 @@ func wantNewerRefused(t *testing.T, c Config, top string) {
 	_, errFind := Find(c)
 	_, _, errNeeded := Needed(c)
 	for _, err := range []error{errOpen, errAlias, errFind, errNeeded, Keep(c, top), Unkeep(c, top), Remove(c)} {
-		formattest.Names(t, err, PlacePrefix+c.Key)
+		formattest.Names(t, err, record.PlacePrefix+c.Key)
 	}
 	if after := progtest.Tree(t, top); after != before {
 		t.Errorf("changed:%s", progtest.Difference(before, after))
@@ -64,7 +65,7 @@ func wantNewerRefused(t *testing.T, c Config, top string) {
 
 func TestTriedVersion(t *testing.T) {
 	dir := t.TempDir()
-	path := filepath.Join(dir, tried)
+	path := filepath.Join(dir, record.TriedName)
 	formattest.Write(t, path, formattest.Newer)
 	formattest.Refused(t, path, func() error { return SetTried(dir, "test") }, func() error { return SetTried(dir, "") })
 }

@@ -10,41 +10,20 @@ import (
 
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/internal/playback"
-	"github.com/lampause/lampause/journal/internal/store"
+	"github.com/lampause/lampause/journal/internal/record"
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 // Sites wipe a node's scratch space between jobs. That is no loss for the files that the job has created there, as its
 // images hold them, too.
 
-// listImaged follows the beginning of an epoch.
-func listImaged(j *Journal, n job.Epoch, writers []Writer) {
-	var trees []string
-	for _, v := range j.volumes {
-		trees = append(trees, v.store.Followed...)
-	}
-	if len(trees) == 0 {
-		return
-	}
-	var stored []string
-	if j.outside.Scratch != nil {
-		stored = j.outside.Scratch.List()
-	}
-	for _, w := range writers { // if the image lacks one of these, the engine refuses the restart
-		if name := w.path(); job.Within(name, []string{"/tmp", "/var/tmp", os.TempDir()}) {
-			stored = append(stored, name)
-		}
-	}
-	j.stores.WritePaths(n, store.ImagedPrefix, slices.DeleteFunc(stored, func(name string) bool { return !job.Within(name, trees) || j.stores.Concerns(name) }))
-}
-
 // lostTrees attaches the followed trees, and returns those that cannot go back to an epoch because their journal is gone.
-// The caller has j.mu for writing.
-func lostTrees(j *Journal, to job.Epoch) (lost, wiped []followedTree) {
-	for _, t := range j.trees.attach() {
-		inTree := func(name string) bool { return vfs.Below(name, t.root) }
-		restored := to == 0 || slices.ContainsFunc(slices.Collect(maps.Keys(playback.ImagedSince(j.stores, j.onConflict, to))), inTree)
-		if restored && isWiped(t.root) {
+// The caller has called StandStill.
+func lostTrees(j *Journal, to job.Epoch) (lost, wiped []record.FollowedTree) {
+	for _, t := range j.AttachTrees() {
+		inTree := func(name string) bool { return vfs.Below(name, t.Root) }
+		restored := to == 0 || slices.ContainsFunc(slices.Collect(maps.Keys(playback.ImagedSince(j.Stores, j.onConflict, to))), inTree)
+		if restored && isWiped(t.Root) {
 			wiped = append(wiped, t)
 		} else {
 			lost = append(lost, t)

@@ -55,7 +55,7 @@ func TestPurgedJournalIsNamed(t *testing.T) {
 	r.begin(1)
 	r.create("a", "new")
 	r.die()
-	r.ok(exec.CommandContext(t.Context(), "find", r.cfg.places()[0], "-type", "f", "-delete").Run())
+	r.ok(exec.CommandContext(t.Context(), "find", r.cfg.Places()[0], "-type", "f", "-delete").Run())
 	if notes, err := r.resume(1, job.ConflictRefuse); err != nil || len(differs(notes)) != 1 {
 		t.Error(notes, err)
 	}
@@ -63,7 +63,7 @@ func TestPurgedJournalIsNamed(t *testing.T) {
 
 func TestJobCannotChangeItsJournal(t *testing.T) {
 	r := newRig(t)
-	name := call.Name{Dir: unix.AT_FDCWD, Path: r.j.volumes[0].store.Place.Path + "/README"}
+	name := call.Name{Dir: unix.AT_FDCWD, Path: r.j.Volumes[0].Store.Place.Path + "/README"}
 	for op, want := range map[call.Op]unix.Errno{call.Unlink: 0, call.Permissions: 0, call.Overwrite: unix.ENOENT} {
 		if res, err := r.j.Prepare(call.Intent{Op: op, Name: name, Caller: &self{trusts: true}}); err != nil || !res.Answered || res.Errno != want {
 			t.Errorf("call %d: %+v, %v", op, res, err)

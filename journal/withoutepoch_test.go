@@ -11,7 +11,7 @@ import (
 
 func TestWritesAreLoggedWithoutAnEpoch(t *testing.T) {
 	r, dir := newRig(t), t.TempDir()
-	r.ok(errors.Join(os.WriteFile(r.at("old").Name, []byte("1"), 0o600), LogWrites(r.j.cfg, dir)))
+	r.ok(errors.Join(os.WriteFile(r.at("old").Name, []byte("1"), 0o600), LogWrites(r.j.Config, dir)))
 	r.patch("old", "2")
 	r.create("next", "1")
 	r.rename("next", "state")

@@ -12,19 +12,20 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/journal/internal/record"
 )
 
 // TestSlowServer takes for ever to write a file, and the job goes on.
 func TestSlowServer(t *testing.T) {
 	r := newRig(t)
 	r.create("a", "contents")
-	r.j.volumes[0].store.Remote, r.j.env.Patience = true, 20*time.Millisecond
+	r.j.Volumes[0].Store.Remote, r.j.Env.Patience = true, 20*time.Millisecond
 	fd, err := unix.Open(filepath.Join(r.dir, "a"), unix.O_RDWR, 0)
 	r.ok(err)
 	defer func() { _ = unix.Close(fd) }()
 	answer := make(chan struct{})
 	defer close(answer)
-	r.j.env.Disk.Before = func(op string) error {
+	r.j.Env.Disk.Before = func(op string) error {
 		if op == "sync" {
 			<-answer
 		}
@@ -44,7 +45,7 @@ func TestWrittenOver(t *testing.T) {
 	var w []Writer
 	var open []*os.File
 	for _, name := range []string{"added", "over"} {
-		r.create(name, strings.Repeat("x", largestAtEpoch+1))
+		r.create(name, strings.Repeat("x", record.LargestAtEpoch+1))
 		f, err := os.OpenFile(filepath.Join(r.dir, name), os.O_WRONLY, 0)
 		r.ok(err)
 		defer func() { _ = f.Close() }()
@@ -52,7 +53,7 @@ func TestWrittenOver(t *testing.T) {
 		r.ok(err)
 		open, w = append(open, f), append(w, Writer{File: procfs.OwnFD(int(f.Fd()))})
 	}
-	r.j.volumes[0].store.Cloneless.Store(true)
+	r.j.Volumes[0].Store.Cloneless.Store(true)
 	r.begin(1, w...)
 	want := snapshot(t, r.dir)
 	for _, f := range open {
@@ -76,7 +77,7 @@ func TestWrittenOver(t *testing.T) {
 // added to the same file before the epoch.
 func TestAddedBySeveral(t *testing.T) {
 	r := newRig(t)
-	text := make([]byte, largestAtEpoch+1)
+	text := make([]byte, record.LargestAtEpoch+1)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(text) // never fails
 	r.create("a", string(text))
 	f, err := os.OpenFile(filepath.Join(r.dir, "a"), os.O_WRONLY, 0)
@@ -84,14 +85,14 @@ func TestAddedBySeveral(t *testing.T) {
 	defer func() { _ = f.Close() }()
 	_, err = f.Seek(0, io.SeekEnd)
 	r.ok(err)
-	r.j.volumes[0].store.Cloneless.Store(true)
-	r.j.volumes[0].store.Remote = true
+	r.j.Volumes[0].Store.Cloneless.Store(true)
+	r.j.Volumes[0].Store.Remote = true
 	w := Writer{File: procfs.OwnFD(int(f.Fd()))}
 	r.begin(1, w)
 	for _, add := range []bool{false, true} { // the other node's descriptor
 		_, err = f.Write(text[:100000])
 		r.ok(err)
-		_, err = r.j.keepWriters(t.Context(), []Writer{{File: w.File, Append: add}})
+		_, err = r.j.KeepWriters(t.Context(), []Writer{{File: w.File, Append: add}})
 		r.ok(err)
 	}
 	want := snapshot(t, r.dir)

@@ -45,6 +45,7 @@ lamd/internal
 engine
 
 pause migrate scheduler membership journal
+journal/internal/record
 journal/internal/playback
 journal/internal/outside
 journal/internal/store
