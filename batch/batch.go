@@ -11,7 +11,7 @@
 //	carry     takes a program through the runs of its job; its comment lists the packages below it
 //	solo      the engine on one node, without a daemon
 //	nodes     the engine on several nodes: a cluster in the allocation
-//	slurm     places ranks as srun does, and takes over from a lost batch host
+//	slurmjob  places ranks as srun does, and requeues a job that has lost its batch host
 package batch
 
 import (

@@ -22,6 +22,7 @@ batch/internal/proctool
 batch/internal
 batch/internal/carry
 batch/internal/rerun
+batch/internal/call
 batch/internal/streams
 batch/internal/workspace
 batch/internal/ledger

@@ -48,7 +48,7 @@ var concerns = map[string][]string{
 		"test/e2e TestLateStepsRollBack",
 	},
 	"batch/ cli/cmdline/": {
-		"batch/internal/carry *", "batch/internal/script *", "batch/internal/slurm *", "test/schedulers *", "test/workflows *",
+		"batch/internal/carry *", "batch/internal/script *", "batch/internal/slurmjob *", "test/schedulers *", "test/workflows *",
 	},
 	"lamd/ scheduler/ membership/ mpirun/ mpi/": {"test/e2e *"},
 }

@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/batch/internal/call"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/machine"
-	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/image"
@@ -245,7 +245,7 @@ func TestEnds(t *testing.T) {
 			a.end <- unix.WaitStatus(unix.SIGKILL)
 		}, err: errEarly, left: ledger.StateWaits},
 		{name: "the script ends it", play: func(_ *site, _ *actor, signals chan<- os.Signal) {
-			signals <- rerun.Passed(unix.SIGTERM)
+			signals <- call.Passed(unix.SIGTERM)
 		}, status: unix.WaitStatus(unix.SIGTERM), left: ledger.StateEnded},
 		{name: "it handles what ends it alone", handles: true, play: func(_ *site, _ *actor, signals chan<- os.Signal) {
 			signals <- unix.SIGTERM

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/batch/internal/call"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/rerun"
 )
@@ -36,13 +37,13 @@ func (c *carrier) exit(ctx context.Context) error {
 func (c *carrier) conclude(ctx context.Context, status unix.WaitStatus, err error) error {
 	if c.Shell != nil && c.Script == nil && errors.As(err, &ledger.Refusal{}) && c.step == nil {
 		c.Say(rerun.StopAdvice)
-		return rerun.StopError{Err: err}
+		return call.StopError{Err: err}
 	}
 	if c.guard.InJob() && errors.As(err, &killedError{}) {
-		return rerun.StopError{Err: err}
+		return call.StopError{Err: err}
 	}
 	if c.guard.InJob() && errors.As(err, &storedError{}) {
-		return rerun.StopError{Err: errors.Join(err, c.restoreOutput(ctx), c.exit(ctx))}
+		return call.StopError{Err: errors.Join(err, c.restoreOutput(ctx), c.exit(ctx))}
 	}
 	return c.guard.Conclude(ctx, status, cmp.Or(err, c.exit(ctx)), c.restoreOutput)
 }

@@ -100,15 +100,17 @@ func isCancelled(t *testing.T, c *slurmtest.Cluster) {
 	}
 }
 
-// losesScript: a program goes on to its end when the node of the batch script dies, and ends the job.
+// losesScript: the job is requeued when the node of the batch script dies, and the rest of the script runs.
 func losesScript(t *testing.T, c *slurmtest.Cluster) {
-	id := protected(t, c, "turn 100 100000")
+	id := c.Submit(when+"lam srun --lam-spares=1 --lam-interval=5s --lam-name=program turn 300 600000\necho end $?\n", "--output=out", slurmtest.On(c.Nodes[:3]))
+	c.AwaitText(".lam/slurm-lam-"+id+"/program/step.json", `"marks": {`, limit)
 	c.PowerOff(c.Nodes[0])
-	// Slurm takes another 20 s to give up the srun on that node.
-	if said := says(t, c, id, "CANCELLED", "COMPLETING"); !strings.Contains(said, "the program has ended with 0") {
-		t.Errorf("nobody went on for the script:\n%s", said)
-	}
-	wantOutput(t, filepath.Join(c.Dir, "out.lam"), undisturbed(t, c, "", "2", "env", "BALLAST=100", "turn", "100", "0"))
+	c.Await(id, limit, "PENDING")
+	hurry(t, c.Dir)
+	c.Leave(id, c.Nodes[0])
+	c.Await(id, limit, "COMPLETED")
+	wentOn(t, filepath.Join(c.Dir, "out"), "0")
+	wantOutput(t, filepath.Join(c.Dir, "out"), undisturbed(t, c, "", "2", "env", "BALLAST=100", "turn", "300", "0")+"end 0\n")
 }
 
 // newer makes the file newer as soon as the nodes have a newer checkpoint than .lam, whose number
@@ -169,8 +171,7 @@ func wentOn(t *testing.T, output, before string) {
 	}
 }
 
-// losesOneOfTwo: the node of the script dies, one of two programs side by side ends, and then the job
-// is preempted. The other one goes on in the next run, and the first is not run again.
+// losesOneOfTwo: the node of the script dies under two programs side by side. Both go on in the next run.
 func losesOneOfTwo(t *testing.T, c *slurmtest.Cluster) {
 	id := c.Submit(`#!/bin/bash
 #SBATCH --nodes=3 --ntasks-per-node=1 --exclusive --no-kill
@@ -184,22 +185,13 @@ wait
 		c.AwaitText(stored+which+"/step.json", `"marks": {`, limit) // nobody goes on from an earlier one
 	}
 	c.PowerOff(c.Nodes[0])
-	epochs, err := filepath.Glob(filepath.Join(c.Dir, stored, "second/cluster/*/COMMITTED"))
-	if err != nil || len(epochs) == 0 {
-		t.Fatal(epochs, err)
-	}
-	c.AwaitFile("second/out.lam", limit)
-	hurry(t, filepath.Join(c.Dir, "first"))
-	c.AwaitText("beside", "other programs of the job have not ended: 1", limit)
-	urgent := c.Submit("#!/bin/sh\n", "--partition=urgent", "--exclusive", slurmtest.On(c.Nodes[1:3]))
-	c.Await(urgent, limit, "COMPLETED")
 	c.Await(id, limit, "PENDING")
+	hurry(t, filepath.Join(c.Dir, "first"))
 	hurry(t, filepath.Join(c.Dir, "second"))
 	c.Leave(id, c.Nodes[0])
 	c.Await(id, limit, "COMPLETED")
-	wentOn(t, filepath.Join(c.Dir, "beside"), filepath.Base(filepath.Dir(epochs[len(epochs)-1])))
-	if text, err := os.ReadFile(filepath.Join(c.Dir, "beside")); err != nil || strings.Count(string(text), "goes on from checkpoint") != 1 {
-		t.Errorf("%v: not one program alone went on:\n%s", err, text)
+	if text, err := os.ReadFile(filepath.Join(c.Dir, "beside")); err != nil || strings.Count(string(text), "goes on from checkpoint") != 2 {
+		t.Errorf("%v: not both programs went on:\n%s", err, text)
 	}
 	want := undisturbed(t, c, "", "2", "turn", "300", "0")
 	for _, which := range []string{"first", "second"} {

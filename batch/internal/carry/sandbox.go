@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/lampause/lampause/batch/internal/call"
 	"github.com/lampause/lampause/batch/internal/host"
-	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/workspace"
 )
@@ -19,7 +19,7 @@ func (c *carrier) openSandbox() error {
 	}
 	origin, err := s.Open()
 	if err != nil {
-		return rerun.StopError{Err: err}
+		return call.StopError{Err: err}
 	}
 	if origin != s.Dir {
 		c.space.Moved = workspace.MovedDirs{{Old: origin, New: s.Dir}}
@@ -42,7 +42,7 @@ func (c *starter) packStart() error {
 		err = s.Pack()
 	}
 	if err != nil {
-		return rerun.StopError{Err: system.Unsuitable{Err: fmt.Errorf("the sandbox cannot be stored; check request_disk: %w", err)}}
+		return call.StopError{Err: system.Unsuitable{Err: fmt.Errorf("the sandbox cannot be stored; check request_disk: %w", err)}}
 	}
 	return nil
 }

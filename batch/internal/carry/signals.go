@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/batch/internal/call"
 	"github.com/lampause/lampause/batch/internal/machine"
-	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/system"
 )
 
@@ -48,7 +48,7 @@ func (w *scriptSignals) start(ctx context.Context, sys system.System, rules syst
 // number returns the number of a signal, 0 for none.
 func number(sig os.Signal) unix.Signal {
 	switch s := sig.(type) {
-	case rerun.Passed:
+	case call.Passed:
 		return unix.Signal(s)
 	case system.ForSteps:
 		return unix.Signal(s)
@@ -61,7 +61,7 @@ func number(sig os.Signal) unix.Signal {
 // signal returns the event for sig, which may be nil.
 func (d *driver) signal(sig os.Signal) machine.Signal {
 	e := machine.Signal{Number: number(sig)}
-	_, e.FromCaller = sig.(rerun.Passed)
+	_, e.FromCaller = sig.(call.Passed)
 	_, e.ToSteps = sig.(system.ForSteps)
 	e.Warns = !e.FromCaller && d.System.Warns(e.Number)
 	return e

@@ -1,7 +1,6 @@
 package commands
 
 import (
-	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -10,7 +9,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/internal/api/paths"
@@ -41,28 +39,17 @@ func store(t *testing.T, step string) {
 	}
 }
 
-// TestHeir is what goes on for a task of an array whose script is lost, with its directory. It
-// gives back what belongs to this task alone, and only once the program has ended.
+// TestHeir: a task of an array has lost its batch host, with its directory. It alone is requeued, and only if that node
+// is dead. The end of its program is kept for the next run.
 func TestHeir(t *testing.T) {
 	for name, c := range map[string]struct {
-		script string    // state of its node in the end
-		state  job.State // of the program when its output has ended
-		lost   bool      // the cluster does not answer
-		ends   bool
-		code   int  // of the program
-		stored bool // it is, and the job is run again
-		beside bool // another program of the job has not ended
-		held   bool // and somebody attends it
+		script string // state of its node
+		stored bool   // the program has a checkpoint
 	}{
-		"all goes well":       {script: "dead", state: job.Done, ends: true},
-		"the script is back":  {script: "alive", state: job.Done},
-		"that is not certain": {script: "suspect", state: job.Done},
-		"the program goes on": {script: "dead", state: job.Running},
-		"no answer":           {script: "dead", state: job.Done, lost: true},
-		"no spare is left":    {script: "dead", state: job.Failed, ends: true, code: job.ExitCheckpoint},
-		"and it is stored":    {script: "dead", state: job.Failed, ends: true, code: job.ExitCheckpoint, stored: true},
-		"others have not":     {script: "dead", state: job.Done, ends: true, stored: true, beside: true},
-		"they are attended":   {script: "dead", state: job.Done, ends: true, beside: true, held: true},
+		"nothing is stored":     {script: "dead"},
+		"the program has ended": {script: "dead", stored: true},
+		"the script is back":    {script: "alive", stored: true},
+		"that is not certain":   {script: "suspect", stored: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var halted atomic.Bool
@@ -72,16 +59,8 @@ func TestHeir(t *testing.T) {
 			}
 			answer("/", struct{}{})
 			answer("GET /v1/nodes", []control.Node{{Node: "n1", State: c.script}, {Node: "n2", State: "alive"}})
-			answer("GET /v1/jobs/1", control.JobDetail{Job: control.Job{Job: 1, State: c.state}})
-			answer("GET /v1/jobs/1/wait", control.Ended{ExitCode: c.code})
-			answer("GET /v1/jobs/1/protection", control.Protection{Ended: true})
-			mux.HandleFunc("GET /v1/jobs", func(w http.ResponseWriter, _ *http.Request) {
-				if c.lost {
-					controltest.Refuse(w, http.StatusInternalServerError, job.ExitInternal, "no idea")
-					return
-				}
-				controltest.JSON(w, []control.Job{{Job: 1}})
-			})
+			answer("GET /v1/jobs/1", control.JobDetail{Job: control.Job{Job: 1, State: job.Done, ExitCode: new(0)}, Own: true})
+			answer("GET /v1/jobs", []control.Job{{Job: 1}})
 			mux.HandleFunc("GET /v1/jobs/1/output", func(w http.ResponseWriter, _ *http.Request) {
 				controltest.Frames(w, job.Output{FD: 1, Data: []byte("42\n")})
 				controltest.End(w)
@@ -103,13 +82,6 @@ func TestHeir(t *testing.T) {
 			if c.stored {
 				store(t, step)
 			}
-			if c.beside {
-				store(t, step+".2")
-			}
-			if c.held {
-				store(t, step)
-				defer ledger.Attended(step + ".2")()
-			}
 			t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 			env := map[string]string{
 				"LAM_RUNTIME_DIR": runtime, "LAM_STATE_DIR": runtime, "SLURM_SUBMIT_DIR": submitted,
@@ -121,21 +93,16 @@ func TestHeir(t *testing.T) {
 				Settings: cmdline.Settings{Env: paths.Env{Get: func(key string) string { return env[key] }, UID: 1500, Temp: "/nonexistent"}},
 			})
 			heir.SetContext(t.Context())
-			err := heir.RunE(heir, []string{"n1", "/nonexistent/out.lam", "/nonexistent/slurm.out", step})
+			err := heir.RunE(heir, []string{"n1", "/nonexistent/slurm.out", step})
 			said, _ := os.ReadFile(filepath.Join(submitted, "slurm.out"))
 			cancelled, _ := os.ReadFile(bin + "/cancelled")
 			requeued, _ := os.ReadFile(bin + "/requeued")
-			if c.ends != (err == nil) || c.ends != halted.Load() || (c.ends && !c.stored && !c.held) != (string(cancelled) == "100_7\n") || c.stored != (string(requeued) == "100_7\n") {
+			dead := c.script == "dead"
+			if dead != (err == nil) || dead != halted.Load() || len(cancelled) > 0 || dead != (string(requeued) == "100_7\n") || dead != strings.Contains(string(said), "has died") {
 				t.Errorf("error %v, halted %v, cancelled %q, requeued %q: %s", err, halted.Load(), cancelled, requeued, said)
 			}
-			if out, err := os.ReadFile(filepath.Join(submitted, "out.lam")); !c.lost && string(out) != "42\n" {
-				t.Errorf("output %q: %v", out, err)
-			}
-			if rest, err := os.ReadFile(step + "/rest.1"); c.held && string(rest) != "42\n" {
+			if rest, err := os.ReadFile(step + "/rest.1"); dead && c.stored != (string(rest) == "42\n") {
 				t.Errorf("left for the next run: %q, %v", rest, err)
-			}
-			if c.ends && !strings.Contains(string(said), fmt.Sprintf("has ended with %d,", c.code)) {
-				t.Errorf("said %q", said)
 			}
 		})
 	}

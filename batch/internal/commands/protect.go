@@ -14,7 +14,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/catalog"
 	"github.com/lampause/lampause/batch/internal/script"
-	"github.com/lampause/lampause/batch/internal/slurm"
+	"github.com/lampause/lampause/batch/internal/slurmjob"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/internal/api/apierror"
@@ -73,7 +73,7 @@ func newProtect(in *cmdline.Invocation) *cobra.Command {
 			}
 			r.Env.Get = withSubmitted(r.Env.Get, s.Settings.Variables)
 			if s.CountsTasks() {
-				r.Env.Get = withSettings(r.Env.Get, []string{slurm.CountedVariable + "=1"})
+				r.Env.Get = withSettings(r.Env.Get, []string{slurmjob.CountedVariable + "=1"})
 			}
 			s.Lam, s.Getenv = lam, r.Env.Get
 			if err := r.opts.parseScriptFlags(cmd, r.Settings, own, slices.Concat(s.Settings.Flags, args)); err != nil {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/nodes"
-	"github.com/lampause/lampause/batch/internal/rerun"
+	"github.com/lampause/lampause/batch/internal/slurmjob"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/lamd/boot/hosts"
@@ -81,7 +81,7 @@ func (r *runner) needsCluster(ctx context.Context) bool {
 	}
 	run, ok := r.system.(system.Run)
 	if !ok {
-		return NewAllocation(r.Invocation).Several(rerun.Command{})
+		return NewAllocation(r.Invocation).Several(slurmjob.Command{})
 	}
 	all, _ := run.Hosts(ctx) // then nothing says that there are several
 	if len(all) < 2 || r.opts.oneNode {

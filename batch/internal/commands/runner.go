@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/batch/internal/call"
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/catalog"
 	"github.com/lampause/lampause/batch/internal/ledger"
@@ -77,7 +78,7 @@ func (r *runner) batch(ctx context.Context, argv []string) error {
 		if _, err := r.batchSystem(ctx); err != nil {
 			return err
 		}
-		link := &rerun.Link{Stdio: streams.Stdio{os.Stdin, os.Stdout, os.Stderr}}
+		link := &call.Link{Stdio: streams.Stdio{os.Stdin, os.Stdout, os.Stderr}}
 		if r.script != nil {
 			link.Outputs = system.ScriptOutputs(r.Env.Get)
 		}
@@ -104,7 +105,7 @@ func (r *runner) batch(ctx context.Context, argv []string) error {
 		}
 		return cmdline.Ended(result.ExitCode())
 	}
-	link, err := rerun.Take(ctx, r.opts.stdio, signals)
+	link, err := call.Take(ctx, r.opts.stdio, signals)
 	if err != nil {
 		return err
 	}
@@ -116,14 +117,14 @@ func (r *runner) batch(ctx context.Context, argv []string) error {
 }
 
 // carry runs the program with the streams of link.
-func (r *runner) carry(ctx context.Context, argv []string, signals chan os.Signal, link *rerun.Link) (result rerun.Result, err error) {
+func (r *runner) carry(ctx context.Context, argv []string, signals chan os.Signal, link *call.Link) (result call.Result, err error) {
 	caller := rerun.FindShell(cmp.Or(link.Caller, os.Getpid()))
 	sys, err := r.batchSystem(ctx)
 	if r.opts.afresh && r.opts.onConflict != job.ConflictRefuse {
 		err = cmdline.Usage("--start-afresh, --keep-changed and --set-aside-changed exclude each other")
 	}
 	if err != nil {
-		return rerun.Result{Code: apierror.ExitCode(err)}, err
+		return call.Result{Code: apierror.ExitCode(err)}, err
 	}
 	if r.rules.HasSandbox() && !r.opts.given("lam-interval") {
 		r.opts.interval = system.SandboxInterval
@@ -134,7 +135,7 @@ func (r *runner) carry(ctx context.Context, argv []string, signals chan os.Signa
 		dir, err = r.directory(sys, wd)
 	}
 	if err != nil {
-		return rerun.Result{Code: apierror.ExitCode(err)}, err
+		return call.Result{Code: apierror.ExitCode(err)}, err
 	}
 	if why := kernel.CanCheckpoint(); why != nil {
 		if err = r.mayRunPlain(ctx, sys, dir, argv, why); err == nil {
@@ -149,11 +150,11 @@ func (r *runner) carry(ctx context.Context, argv []string, signals chan os.Signa
 	}
 	fit, err := r.fitOneNode(ctx, sys, dir, argv)
 	if err != nil {
-		return rerun.Result{Code: apierror.ExitCode(err), Stop: !r.isJob()}, err
+		return call.Result{Code: apierror.ExitCode(err), Stop: !r.isJob()}, err
 	}
 	var engine carry.Engine
 	if engine, err = solo.NewEngine(r.Env.Get("LAM_BACKING")); err != nil {
-		return rerun.Result{Code: job.ExitConfig}, err
+		return call.Result{Code: job.ExitConfig}, err
 	}
 	if r.cluster != nil {
 		r.Stderr = link.Stdio[2]
@@ -173,19 +174,19 @@ func (r *runner) carry(ctx context.Context, argv []string, signals chan os.Signa
 }
 
 // conclude turns the results of carry.Run into those of the call.
-func (r *runner) conclude(ctx context.Context, status unix.WaitStatus, err error) (rerun.Result, error) {
-	switch stop := errors.As(err, &rerun.StopError{}); {
+func (r *runner) conclude(ctx context.Context, status unix.WaitStatus, err error) (call.Result, error) {
+	switch stop := errors.As(err, &call.StopError{}); {
 	case errors.Is(err, system.ErrSaved):
 		j, jerr := r.system.Job(ctx)
-		return rerun.Result{Saved: true, InJob: jerr != nil || j.ID != ""}, nil //nolint:nilerr // only a batch system fails to answer
+		return call.Result{Saved: true, InJob: jerr != nil || j.ID != ""}, nil //nolint:nilerr // only a batch system fails to answer
 	case errors.As(err, &ledger.Refusal{}):
-		return rerun.Result{Code: job.ExitConflict, Stop: stop}, err
+		return call.Result{Code: job.ExitConflict, Stop: stop}, err
 	case err != nil:
-		return rerun.Result{Code: apierror.ExitCode(err), Stop: stop}, fileflags.Explain(err, "  --start-afresh       "+afreshHelp)
+		return call.Result{Code: apierror.ExitCode(err), Stop: stop}, fileflags.Explain(err, "  --start-afresh       "+afreshHelp)
 	case r.isJob() && status.Signaled():
 		r.killedBy = status.Signal()
 	}
-	return rerun.Result{Code: solo.ExitCode(status)}, nil
+	return call.Result{Code: solo.ExitCode(status)}, nil
 }
 
 // mayRunPlain refuses to run a program without checkpoints if it needs them, or if it would start

@@ -18,7 +18,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/catalog"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/script"
-	"github.com/lampause/lampause/batch/internal/slurm"
+	"github.com/lampause/lampause/batch/internal/slurmjob"
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/cli/cmdline"
@@ -86,7 +86,7 @@ func (o *options) submit(cmd *cobra.Command, in *cmdline.Invocation, own *pflag.
 	}
 	s.Accepted = accepted(cmd.Context(), in, o, s)
 	if s.Scheduler == nil && s.CountsTasks() {
-		s.Settings.Variables = append(s.Settings.Variables, slurm.CountedVariable+"=1")
+		s.Settings.Variables = append(s.Settings.Variables, slurmjob.CountedVariable+"=1")
 	}
 	return passExit(s.Run(cmd.Context()))
 }

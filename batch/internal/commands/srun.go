@@ -13,8 +13,9 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/batch/internal/call"
 	"github.com/lampause/lampause/batch/internal/ledger"
-	"github.com/lampause/lampause/batch/internal/rerun"
+	"github.com/lampause/lampause/batch/internal/slurmjob"
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
@@ -60,7 +61,7 @@ func newSrun(in *cmdline.Invocation) *cobra.Command {
 			if len(args) == 0 || args[0] == "-h" || args[0] == "--help" {
 				return cmd.Help()
 			}
-			c, err := rerun.ParseSrun(args)
+			c, err := slurmjob.ParseSrun(args)
 			if err == nil {
 				err = own.Parse(c.Own)
 			}
@@ -87,7 +88,7 @@ func (r *runner) throughStep(ctx context.Context, line func(offer string) []stri
 	script := os.Getppid()
 	signals := solo.TakeSignals()
 	defer signal.Stop(signals)
-	offer, err := rerun.NewOffer(ctx, streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, system.ScriptOutputs(r.Env.Get))
+	offer, err := call.NewOffer(ctx, streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, system.ScriptOutputs(r.Env.Get))
 	if err != nil {
 		return err
 	}
@@ -116,7 +117,7 @@ func (r *runner) throughStep(ctx context.Context, line func(offer string) []stri
 
 // outcome turns the end of a step into ours. The script goes on only when its program
 // has ended.
-func (r *runner) outcome(ctx context.Context, offer *rerun.Offer, script int, err error) error {
+func (r *runner) outcome(ctx context.Context, offer *call.Offer, script int, err error) error {
 	results, missing := offer.Close()
 	code, saved := 0, false
 	for _, result := range results {

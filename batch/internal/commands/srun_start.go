@@ -8,9 +8,8 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/batch/internal/ledger"
-	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/script"
-	"github.com/lampause/lampause/batch/internal/slurm"
+	"github.com/lampause/lampause/batch/internal/slurmjob"
 	"github.com/lampause/lampause/batch/internal/step"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/cli/cmdline"
@@ -21,13 +20,13 @@ import (
 // its own time after a signal: the end of the script does not kill the program.
 type srunCall struct {
 	*runner
-	command rerun.Command
+	command slurmjob.Command
 	lam     string
 	args    []string
 }
 
 // srun chooses how the program is started.
-func (r *runner) srun(ctx context.Context, c rerun.Command, args []string) error {
+func (r *runner) srun(ctx context.Context, c slurmjob.Command, args []string) error {
 	lam, err := os.Executable()
 	if err != nil {
 		return err
@@ -56,7 +55,7 @@ func (r *runner) srun(ctx context.Context, c rerun.Command, args []string) error
 }
 
 func (s srunCall) withoutStep(ctx context.Context, protected bool) error {
-	if err := slurm.CheckWithoutStandIn(s.command); err != nil {
+	if err := slurmjob.CheckWithoutStandIn(s.command); err != nil {
 		return cmdline.Usage("%v", err)
 	}
 	if protected {

@@ -1,16 +1,12 @@
 package ledger
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/base/statefile"
 )
 
 // Late is the end of a program that outlived its script.
@@ -58,44 +54,4 @@ func (s *Step) NewestMark() (*Mark, error) {
 	}
 	m := s.Record.Marks[newest[0]]
 	return &m, nil
-}
-
-// Attended marks a program whose script is lost as supervised by this process, until release is
-// called.
-func Attended(step string) (release func()) {
-	f, err := statefile.Lock(filepath.Join(step, heirName))
-	if err != nil {
-		return func() {} // other processes then requeue the job
-	}
-	return func() { _ = f.Close() } // nothing is in it
-}
-
-const heirName = "heir"
-
-// Beside counts the unfinished programs that ran beside the step's program when their script was lost: those
-// that a process attends, and the others.
-//
-// Expected errors: those of the file system and of the batch system.
-func Beside(ctx context.Context, s system.System, step string) (attended, others int, err error) {
-	dir := filepath.Dir(filepath.Dir(step))
-	j, err := s.Job(ctx)
-	if err == nil {
-		j, err = Resolve(ctx, dir, j, s, func(string) {})
-	}
-	if err != nil {
-		return 0, 0, err
-	}
-	all, err := List(dir)
-	for _, one := range all {
-		if one.Job != j.ID || one.Step == filepath.Base(step) || one.State == StateEnded || one.Late || one.Runs == 0 {
-			continue
-		}
-		held, lerr := statefile.IsLocked(filepath.Join(one.Dir, heirName))
-		if err = errors.Join(err, lerr); held {
-			attended++
-		} else {
-			others++
-		}
-	}
-	return attended, others, err
 }

@@ -100,20 +100,6 @@ func HasStored(ctx context.Context, s system.System, dir string, argv []string) 
 	return slices.ContainsFunc(steps, func(one Stored) bool { return j.ID != "" || slices.Equal(one.Program.Argv, argv) }), err
 }
 
-// Forget removes what is stored of the job, whose last program has ended without its script.
-//
-// Expected errors: those of the file system and of the batch system.
-func Forget(ctx context.Context, s system.System, dir string) error {
-	j, err := s.Job(ctx)
-	if err == nil {
-		j, err = Resolve(ctx, dir, j, s, func(string) {})
-	}
-	if err != nil || j.ID == "" {
-		return err
-	}
-	return removeJob(filepath.Join(dir, j.ID))
-}
-
 // Resumable returns a program of the job that has a checkpoint below dir; nil if none has.
 //
 // Expected errors: those of the file system and of the batch system.

@@ -94,9 +94,3 @@ const preflightAfter = 2 * time.Second
 
 // life is the mean time until one of so many nodes dies.
 func life(nodes int) time.Duration { return cost.NodeLife / time.Duration(max(1, nodes)) }
-
-// Unattended is the schedule of a program whose script is lost: the wait for its next checkpoint, and whether that is
-// the last. The previous one began since ago, and took 0 if there was none; the job lost so much run time to it.
-func Unattended(left, since, took, lost time.Duration, nodes int) (wait time.Duration, last bool) {
-	return pace{interval: cost.Account{}.Charge(0, lost).Interval(AskEvery, life(nodes)), left: left, since: since, took: took}.next()
-}

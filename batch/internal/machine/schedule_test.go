@@ -95,11 +95,3 @@ func TestStepsShareTheBudget(t *testing.T) {
 		t.Errorf("lost %v to %v", lost, count)
 	}
 }
-
-func TestUnattended(t *testing.T) {
-	for lost, want := range map[time.Duration]time.Duration{time.Second: AskEvery, 12 * time.Second: 20 * time.Minute} {
-		if wait, last := Unattended(system.Unlimited, 0, time.Minute, lost, 2); wait != want || last {
-			t.Errorf("a checkpoint costs %v: the next in %v, last %v", lost, wait, last)
-		}
-	}
-}

@@ -49,8 +49,3 @@ func (k *costs) of(ctx context.Context, c *control.Client, id job.ID, e job.Epoc
 		}
 	}
 }
-
-// CostOf returns the cost of the epoch of a job that took so long until it was stored.
-func CostOf(ctx context.Context, c *control.Client, id job.ID, e job.Epoch, took time.Duration) carry.NodesCost {
-	return *new(costs).of(ctx, c, id, e, took)
-}

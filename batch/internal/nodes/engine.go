@@ -51,8 +51,8 @@ type Engine struct {
 
 // Extras is what only some batch systems can do for a cluster.
 type Extras interface {
-	// Heir returns what takes over if the node of the script dies. step is where the program is stored.
-	Heir(ctx context.Context, step string, stdout *os.File) hosts.Heir
+	// Heir returns what requeues the job if the node of the script dies. step is where the program is stored.
+	Heir(ctx context.Context, step string) hosts.Heir
 	// Servers returns job.Script.Servers.
 	Servers(ctx context.Context) map[string][]netip.AddrPort
 	// NodeTimeout returns how long a node may be silent before the batch system gives it up; 0 if that is unknown.
@@ -215,7 +215,7 @@ func (n *Engine) boot(ctx context.Context, a carry.Around, resumes bool) (r *nod
 	r.script, r.watcher, r.suspends = n.Script, n.newWatcher(ctx), n.Extras == nil
 	on, heir := n.On, hosts.Heir{}
 	if on.SharedDir = a.Step; n.Extras != nil {
-		heir = n.Extras.Heir(ctx, a.Step, n.stdout)
+		heir = n.Extras.Heir(ctx, a.Step)
 	}
 	on.Daemon = slices.Concat(on.Daemon, []string{"--keep-superseded", "--common-dir=" + r.common}, polledArgs(a.Polled, len(on.Hosts)), r.watcher.daemonArgs(n.Script))
 	if r.cluster, err = hosts.Hold(ctx, on, heir); err != nil {

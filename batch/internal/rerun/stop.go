@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/batch/internal/call"
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/rerun/replay"
@@ -21,16 +22,6 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 )
-
-// StopError says that the calling script has to be ended: its next lines would work on the wrong files, and could
-// end with 0.
-type StopError struct{ Err error }
-
-// Error implements error.
-func (e StopError) Error() string { return e.Err.Error() }
-
-// Unwrap returns the reason.
-func (e StopError) Unwrap() error { return e.Err }
 
 // StopAdvice follows the reason.
 const StopAdvice = "the script is ended here. It starts from its first line in every run; submitted with lam sbatch, it runs each line once"
@@ -112,7 +103,7 @@ func (g *Guard) stop(ctx context.Context, why error) error {
 	if g.Say(advice); !g.printsToLog() {
 		g.sayInLog(advice + ":\n  " + why.Error())
 	}
-	return StopError{Err: why}
+	return call.StopError{Err: why}
 }
 
 // printsToLog reports whether the call's standard error is the script's.

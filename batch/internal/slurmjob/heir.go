@@ -1,10 +1,14 @@
-package slurm
+package slurmjob
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -12,17 +16,57 @@ import (
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/nodes"
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/internal/base/statefile"
 	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/lamd/boot/hosts"
+	"github.com/lampause/lampause/mpirun"
 )
 
-// Requeue is Run for a protected batch script: it stores the script and requeues the job at once, because
-// Slurm takes a job's exit status only from its batch host.
+// Heir implements nodes.Extras. The job's other steps outlive the node of the batch script, and nothing else would
+// end the job.
+func (s allocated) Heir(ctx context.Context, step string) hosts.Heir {
+	a, slurm := s.n.a, s.Slurm
+	said := filepath.Join(slurm.Home(), "slurm-"+slurm.ID()+".out")
+	if all := system.ScriptOutputs(a.Env.Get); len(all) > 0 && regular(all[0].Path) {
+		said = all[0].Path
+	}
+	node := a.Env.Get("SLURMD_NODENAME")
+	lam, err := os.Executable()
+	if err != nil {
+		lam = "lam"
+	}
+	o, err := slurm.Outlook(ctx)
+	if err != nil {
+		o.Grace = cmp.Or(o.Grace, graceUsual)
+	}
+	command := []string{lam, "heir", node, said, step}
+	return hosts.Heir{Of: job.NodeID(node), Grace: o.Grace, Command: command, Silent: append(slices.Clone(command), "--silent")}
+}
+
+// graceUsual is the time from the first signal to the end where Slurm does not say it: its default.
+const graceUsual = 30 * time.Second
+
+func regular(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
+}
+
+// Heir requeues a job whose batch host has died, from one of its other nodes.
+type Heir struct {
+	*Allocation
+	Client *control.Client // must not accept stale answers: one could suggest that the program had not begun
+	Script job.NodeID      // where the batch script ran
+	Dir    string          // where the program is stored
+}
+
+// Requeue stores the program and requeues the job at once: the rest of the script cannot run without its node, and
+// Slurm takes a job's exit status only from there. With leaving, Slurm has already announced the end of the run.
 //
-// Expected errors: as Run.
+// Expected errors: the cluster does not answer; the node of the script is back.
 func (h *Heir) Requeue(ctx context.Context, leaving bool) error {
 	ctx = context.WithoutCancel(ctx)
 	signal.Ignore(unix.SIGTERM) // it would only ask for the same
@@ -45,7 +89,7 @@ func (h *Heir) Requeue(ctx context.Context, leaving bool) error {
 // recoveryMax bounds the wait for a recovery that only serves to store a newer checkpoint.
 const recoveryMax = 10 * time.Minute
 
-// store stops the script, and stores its newest checkpoint or its end.
+// store stops the program, and stores its newest checkpoint or its end.
 func (h *Heir) store(ctx context.Context, id job.ID) {
 	waiting, cancel := wait.WithTimeout(ctx, recoveryMax)
 	defer cancel()
@@ -122,4 +166,62 @@ func (h *Heir) requeue(ctx context.Context) error {
 	}
 	h.Note("the job is not requeued: %v", err)
 	return h.system().Cancel(ctx)
+}
+
+// errBack says that the node of the script, presumed lost, may be alive.
+var errBack = errors.New("is back with the batch script, which goes on itself")
+
+// alone makes sure that the node of the script is still dead.
+//
+// Expected errors: errBack; those of a cluster that does not answer.
+func (h *Heir) alone(ctx context.Context) error {
+	all, err := h.Client.Nodes(ctx)
+	if err == nil && !slices.ContainsFunc(all, func(n control.Node) bool { return n.Node == h.Script && n.State == "dead" }) {
+		err = fmt.Errorf("%s %w", h.Script, errBack)
+	}
+	return err
+}
+
+// adopt stores the newest checkpoint of the program, which has ended for want of nodes.
+func (h *Heir) adopt(ctx context.Context) {
+	err := h.alone(ctx)
+	if err == nil {
+		err = carry.Adopt(ctx, h.Dir, func(ctx context.Context, images *image.JobDir, printed string) (carry.Saved, error) {
+			jobs, err := h.Client.Jobs(ctx)
+			if err != nil || len(jobs) == 0 {
+				return carry.Saved{}, err
+			}
+			return nodes.StoreRemains(ctx, h.Client, jobs[0].Job, images, printed)
+		})
+	}
+	if err != nil && !errors.Is(err, errBack) {
+		h.Note("no newer checkpoint could be fetched from the nodes: %v", err)
+	}
+}
+
+// endAlone records the end of the program, so that the next run goes on behind it.
+func (h *Heir) endAlone(ctx context.Context, code int) {
+	p, release, err := h.Process("lam")
+	if err != nil {
+		h.Note("%v", err)
+		return
+	}
+	defer release()
+	var jobs []control.Job
+	if err = h.alone(ctx); err == nil {
+		jobs, err = h.Client.Jobs(ctx)
+	}
+	if err == nil && len(jobs) > 0 {
+		err = ledger.EndAlone(h.Dir, unix.WaitStatus(code<<8), func(printed string, out, errs *os.File) error { //nolint:gosec // an exit code
+			since, err := control.ParseCursor(printed)
+			if err != nil {
+				return err
+			}
+			p.Stdout, p.Stderr = out, errs
+			return mpirun.Rest(ctx, p, jobs[0].Job, since)
+		})
+	}
+	if err != nil && !errors.Is(err, errBack) {
+		h.Note("the program has ended, but the next run repeats it: %v", err)
+	}
 }

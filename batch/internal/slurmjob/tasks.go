@@ -1,4 +1,4 @@
-package slurm
+package slurmjob
 
 import (
 	"cmp"
@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/batch/internal/nodes"
-	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/step"
 	"github.com/lampause/lampause/batch/internal/step/layout"
 	"github.com/lampause/lampause/batch/internal/step/mpi"
@@ -42,7 +41,7 @@ func among(names string) func(string) bool {
 }
 
 // CheckWithoutStandIn refuses the options that only the srun stand-in can follow.
-func CheckWithoutStandIn(c rerun.Command) error {
+func CheckWithoutStandIn(c Command) error {
 	if words := c.Words(among(standInOnly)); words != nil {
 		return fmt.Errorf("option %s cannot be followed with a launcher such as mpirun, outside of Slurm, or in a job that an older release has begun", words[0])
 	}
@@ -55,7 +54,7 @@ type Tasks struct {
 	Cluster *OnNodes // nil on the script's node
 
 	a       *Allocation
-	command rerun.Command
+	command Command
 	lam     string
 	site    string   // NAME=VALUE
 	args    []string // of the stand-in
@@ -71,7 +70,7 @@ const ranksVariable = "LAM_SRUN_RANKS"
 // Tasks plans a call. inStep says that this is the second time; flags are passed to mpirun.
 //
 // Expected errors: one for users, when an option cannot be followed or the tasks do not fit.
-func (a *Allocation) Tasks(ctx context.Context, c rerun.Command, spares int, flags []string, inStep bool) (t *Tasks, err error) {
+func (a *Allocation) Tasks(ctx context.Context, c Command, spares int, flags []string, inStep bool) (t *Tasks, err error) {
 	t = &Tasks{a: a, command: c, site: site.Name + "=" + os.Getenv(site.Name)}
 	if t.lam, err = os.Executable(); err != nil {
 		return nil, err

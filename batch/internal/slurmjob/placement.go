@@ -1,4 +1,4 @@
-package slurm
+package slurmjob
 
 import (
 	"fmt"
@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/batch/internal/nodes"
-	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/api/hostfile"
 	"github.com/lampause/lampause/internal/base/usertext"
@@ -59,7 +58,7 @@ func (s spread) crowded(getenv func(string) string, here int) string {
 // error then: a program that is stored goes on with the ranks that it has.
 //
 // Expected errors: one for users, when the ranks do not fit.
-func spreadOver(c rerun.Command, spares int, living string, getenv func(string) string) (s spread, err error) {
+func spreadOver(c Command, spares int, living string, getenv func(string) string) (s spread, err error) {
 	if s.hosts, err = hostfile.ParseList("SLURM_JOB_NODELIST", getenv("SLURM_JOB_NODELIST")); err != nil {
 		return s, err
 	}
@@ -153,7 +152,7 @@ func (s *spread) lostLast(fits []int, living string) (alive int, err error) {
 
 // room returns how many ranks fit on each of n nodes; asked reports that exactly these numbers were
 // requested.
-func room(c rerun.Command, n int, getenv func(string) string) (room []int, asked bool, err error) {
+func room(c Command, n int, getenv func(string) string) (room []int, asked bool, err error) {
 	if c.PerNode > 0 {
 		for range n {
 			room = append(room, c.PerNode)

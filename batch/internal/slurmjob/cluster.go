@@ -1,4 +1,4 @@
-package slurm
+package slurmjob
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/batch/internal/nodes"
-	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/step/layout"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/job"
@@ -19,7 +18,7 @@ import (
 // Cluster places the ranks of c on the nodes that are alive. options are passed to mpirun.
 //
 // Expected errors: one for users, when the ranks do not fit or this host is not in the job.
-func (a *Allocation) Cluster(ctx context.Context, c rerun.Command, spares int, options []string) (*OnNodes, error) {
+func (a *Allocation) Cluster(ctx context.Context, c Command, spares int, options []string) (*OnNodes, error) {
 	living, err := a.system().Nodes(ctx)
 	if err != nil {
 		living = "" // a busy Slurm: the nodes themselves will tell
@@ -63,7 +62,7 @@ func (n *OnNodes) adoptPlacement(ctx context.Context) {
 // of the script. It calls Announce.
 //
 // Expected errors: one for users, when an option of c cannot be honoured.
-func (n *OnNodes) Step(ctx context.Context, c rerun.Command, quiet bool) ([]string, error) {
+func (n *OnNodes) Step(ctx context.Context, c Command, quiet bool) ([]string, error) {
 	if err := n.a.heeded(c); err != nil {
 		return nil, err
 	}
@@ -96,7 +95,7 @@ func ofScript(environ []string) (all []string) {
 // heeded refuses srun options that cannot safely be ignored, and names others that have no effect.
 //
 // Expected errors: one for users.
-func (a *Allocation) heeded(c rerun.Command) error {
+func (a *Allocation) heeded(c Command) error {
 	var idle []string
 	for _, g := range c.Options {
 		switch g.Name {
@@ -118,7 +117,7 @@ func (a *Allocation) heeded(c rerun.Command) error {
 }
 
 // command returns the arguments of mpirun for what srun was to run.
-func (a *Allocation) command(c rerun.Command, s spread) []string {
+func (a *Allocation) command(c Command, s spread) []string {
 	args := a.NoSpare()
 	if mpilib.IsLauncher(c.Program[0]) {
 		return append(args, c.Program[1:]...)

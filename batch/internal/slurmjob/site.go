@@ -1,4 +1,4 @@
-package slurm
+package slurmjob
 
 import (
 	"context"

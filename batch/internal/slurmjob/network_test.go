@@ -1,4 +1,4 @@
-package slurm_test
+package slurmjob_test
 
 import (
 	"path/filepath"

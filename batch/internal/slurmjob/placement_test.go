@@ -1,11 +1,9 @@
-package slurm
+package slurmjob
 
 import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/lampause/lampause/batch/internal/rerun"
 )
 
 // variables is an environment.
@@ -44,7 +42,7 @@ func TestSpreadOver(t *testing.T) {
 		{"./a", 0, four + "SLURM_NTASKS=1 SLURM_TASKS_PER_NODE=4(x3)", "it is for 3 nodes"},
 		{"./a", 0, four + "SLURM_NTASKS=1 SLURM_TASKS_PER_NODE=4(x", "no number"},
 	} {
-		command, err := rerun.ParseSrun(strings.Fields(c.line))
+		command, err := ParseSrun(strings.Fields(c.line))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -88,7 +86,7 @@ func TestFewerCPUsThanRanks(t *testing.T) {
 		perNode, here int
 		want          string
 	}{{2, 4, ""}, {2, 1, "n1 has fewer CPUs (1) than ranks (2)"}, {3, 4, "n2 has fewer CPUs (2) than ranks (3)"}} {
-		s, err := spreadOver(rerun.Command{PerNode: c.perNode}, 0, "", env)
+		s, err := spreadOver(Command{PerNode: c.perNode}, 0, "", env)
 		if got, _, _ := strings.Cut(s.crowded(env, c.here), ","); err != nil || got != c.want {
 			t.Errorf("%+v: %q, %v", c, got, err)
 		}

@@ -1,4 +1,4 @@
-package slurm
+package slurmjob
 
 import (
 	"cmp"
@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/mpi/mpilib"
 	"github.com/lampause/lampause/mpi/mpilib/mpich"
 	"github.com/lampause/lampause/mpi/rankenv"
@@ -18,7 +17,7 @@ import (
 // A launcher counts as one task, whatever the number of its ranks.
 //
 // Expected errors: one for users, when an option cannot be followed.
-func (a *Allocation) Step(c rerun.Command) (srun []string, err error) {
+func (a *Allocation) Step(c Command) (srun []string, err error) {
 	if err := CheckWithoutStandIn(c); err != nil {
 		return nil, err
 	}
@@ -34,7 +33,7 @@ func (a *Allocation) Step(c rerun.Command) (srun []string, err error) {
 const envProgram = "/usr/bin/env"
 
 // launcherSlots tells a launcher how many ranks the script has here, which it cannot see in a step of one task.
-func (a *Allocation) launcherSlots(c rerun.Command) []string {
+func (a *Allocation) launcherSlots(c Command) []string {
 	all, _ := counts(a.Env.Get("SLURM_TASKS_PER_NODE")) // none if it is unset
 	tasks := cmp.Or(c.Tasks, c.PerNode, cmp.Or(all...))
 	if tasks < 2 {
@@ -49,7 +48,7 @@ func (a *Allocation) launcherSlots(c rerun.Command) []string {
 	}
 }
 
-func (a *Allocation) srunHere(c rerun.Command, words []string) []string {
+func (a *Allocation) srunHere(c Command, words []string) []string {
 	if node := a.Env.Get("SLURMD_NODENAME"); node != "" && c.Nodes == "1" { // the script's streams are only here
 		words = append(words, "--nodelist="+node)
 	}
@@ -68,7 +67,7 @@ func oneTask(cpus string) []string {
 // program, and stored the tasks of other programs one by one.
 //
 // Expected errors: as Step; one for users, when the launcher of the program's MPI is missing.
-func (a *Allocation) OldStep(ctx context.Context, c rerun.Command) (srun, program []string, err error) {
+func (a *Allocation) OldStep(ctx context.Context, c Command) (srun, program []string, err error) {
 	number := func(name string) int {
 		n, _ := strconv.Atoi(a.Env.Get(name)) // 0 if it is unset
 		return n

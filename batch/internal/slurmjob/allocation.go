@@ -1,14 +1,13 @@
-// Package slurm runs the program of lam srun, or a batch script, in a Slurm allocation. On one node that is a single job
+// Package slurmjob runs the program of lam srun, or a batch script, in a Slurm allocation. On one node that is a single job
 // step (Allocation.Step). On several it is a cluster of package nodes with a task on each (OnNodes), in which
-// another node takes over if that of the batch script dies (Heir). Package carry carries the program
+// another node requeues the job if that of the batch script dies (Heir). Package carry carries the program
 // from one allocation to the next.
-package slurm
+package slurmjob
 
 import (
 	"strconv"
 
 	"github.com/lampause/lampause/batch/internal/nodes"
-	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/api/hostfile"
 )
@@ -24,7 +23,7 @@ func (a *Allocation) system() *system.Slurm {
 
 // Several reports whether a program is to run in a job with more than one node, and not
 // on one of them alone.
-func (a *Allocation) Several(c rerun.Command) bool {
+func (a *Allocation) Several(c Command) bool {
 	n, err := strconv.Atoi(a.Env.Get("SLURM_JOB_NUM_NODES"))
 	return err == nil && n > 1 && (c.Nodes != "1" || c.Words(among(nodeChoices)) != nil)
 }

@@ -1,11 +1,10 @@
-package slurm
+package slurmjob
 
 import (
 	"context"
 	"slices"
 
 	"github.com/lampause/lampause/batch/internal/nodes"
-	"github.com/lampause/lampause/batch/internal/rerun"
 	"github.com/lampause/lampause/job"
 )
 
@@ -14,7 +13,7 @@ import (
 //
 // Expected errors: as Cluster.
 func (a *Allocation) launch(ctx context.Context, argv []string, spares int, options []string) (*OnNodes, error) {
-	n, err := a.Cluster(ctx, rerun.Command{Program: argv, PerNode: 1}, spares, nil)
+	n, err := a.Cluster(ctx, Command{Program: argv, PerNode: 1}, spares, nil)
 	if err != nil {
 		return nil, err
 	}
