@@ -43,7 +43,7 @@ type Init struct {
 // New returns handlers that intercept nothing yet.
 func New() *Init {
 	in := &Init{}
-	in.Files.Layer, in.Files.Intercept = &in.Layer, in.intercept
+	in.Files.Layer, in.Files.Intercept = &in.Layer, in.interceptForJournal
 	return in
 }
 
@@ -118,8 +118,6 @@ func (in *Init) Handle(question []byte) func() ([]byte, error) {
 		err = in.watchUDP(q.Numbers)
 	case opShow, opHistories, opSwap, opTake:
 		r, err = in.steer(&q)
-	case string(witness.Open):
-		return in.openJournal(question)
 	default:
 		return in.Files.Handle(question)
 	}
@@ -132,14 +130,12 @@ func (in *Init) Handle(question []byte) func() ([]byte, error) {
 	return func() ([]byte, error) { return json.Marshal(r) }
 }
 
-// openJournal passes that order on. Ids and addresses are translated even if it fails.
-func (in *Init) openJournal(question []byte) func() ([]byte, error) {
-	in.unmapped = in.unmapped || unmapped.Served()
-	answer := in.Files.Handle(question)
-	if in.unmapped || in.Redirect != nil {
-		in.interceptWithoutJournal()
+// interceptForJournal is witness.Witness.Intercept. Ids and addresses are translated even without a journal.
+func (in *Init) interceptForJournal(files intercept.Handler, installed func()) error {
+	if in.unmapped = unmapped.Served(); files == nil && !in.unmapped && in.Redirect == nil {
+		return nil
 	}
-	return answer
+	return in.intercept(files, installed)
 }
 
 var errInactive = errors.New("no calls are intercepted")

@@ -21,7 +21,8 @@ import (
 // Witness lives in the init of a pid namespace. Its exported fields are set before Open.
 type Witness struct {
 	Layer *intercept.Layer
-	// Intercept starts Layer, with files as its last handler. Unless that fails, it calls installed before the first answer.
+	// Intercept starts Layer, with files as its last handler; that is nil if there is no journal. Unless that fails, it
+	// calls installed before the first answer.
 	Intercept func(files intercept.Handler, installed func()) error
 	// Masked are directories of lampause that look empty to the processes.
 	Masked []string
@@ -96,6 +97,7 @@ func (w *Witness) open(o Order) error {
 	case errors.Is(err, statefile.ErrNewer):
 		return err
 	case err != nil:
+		_ = w.Intercept(nil, func() {}) // where listeners are forbidden, programs run without one
 		return fmt.Errorf("%w: %w", ErrNone, err)
 	}
 	j.WatchCloses(func() []journal.Writer { return allWriters() })

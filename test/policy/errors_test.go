@@ -17,12 +17,11 @@ func TestTextsDecideNothing(t *testing.T) {
 	const once = "compares with the text before, so that it is not told twice"
 	ex := except(map[string]string{
 		"batch/internal/carry/saver.go recordFailure":      once,
-		"batch/internal/carry/remains.go AttendAlone":      once,
 		"lamd/anew.go comeAnew":                            once,
 		"lamd/node/metrics/serve.go Serve":                 once,
 		"scheduler/departures.go stay":                     once,
 		"scheduler/step_jobs.go silence":                   once,
-		"batch/internal/system/query_slurm.go slurmStates": "scontrol has one exit status for all its errors",
+		"batch/internal/system/slurm/query.go slurmStates": "scontrol has one exit status for all its errors",
 		"batch/internal/system/pbs/pbs.go isForgotten":     "the exit status of qstat is not documented",
 		"batch/internal/system/lsf/lsf.go isForgotten":     "bjobs has one exit status for all its errors",
 		"cli/cmdline/errors.go FlagError":                  "rewords what the parser of flags says",

@@ -114,7 +114,7 @@ func (c *carrier) elsewhere(ctx context.Context, err error) error {
 	if rerr := c.System.Requeue(ctx, !several); rerr != nil {
 		return errors.Join(err, rerr)
 	}
-	if s, ok := c.System.(*system.Slurm); ok && errors.Is(err, image.ErrMismatch) && otherCPU {
+	if s, ok := c.System.(system.Shaper); ok && errors.Is(err, image.ErrMismatch) && otherCPU {
 		s.RequestFeatures(ctx)
 	}
 	c.Say("tried again in another run: " + err.Error())
@@ -138,7 +138,7 @@ func hasOtherCPU(step *ledger.Step, images *image.JobDir) bool {
 
 // keepShape has the next runs ask for the shape in which the program started, and returns that of this run.
 func (c *starter) keepShape() system.Shape {
-	s, ok := c.System.(*system.Slurm)
+	s, ok := c.System.(system.Shaper)
 	if !ok {
 		return system.Shape{}
 	}
@@ -161,7 +161,7 @@ func (q *requeuer) allowRequeue(ctx context.Context) {
 		q.step.Record.NotRequeued = err.Error()
 		q.Say("the job may not be run again when its time is over: " + err.Error())
 	}
-	if s, ok := q.System.(*system.Slurm); ok && s.OverrodeNoRequeue() {
+	if s, ok := q.System.(interface{ OverrodeNoRequeue() bool }); ok && s.OverrodeNoRequeue() {
 		q.Say("--no-requeue is overridden, as the job continues by a requeue; --lam-max-runs=1 ends it after one run")
 	}
 }

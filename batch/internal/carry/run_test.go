@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/test/progtest"
 	"github.com/lampause/lampause/test/slurmtest"
 	"github.com/lampause/lampause/test/tier"
@@ -29,7 +29,7 @@ func counted(t *testing.T, steps int) string {
 
 // notes are the lines of lam, of srun and of Slurm itself in the output of a job, and what Open MPI
 // says of a user without a shell.
-var notes = regexp.MustCompile(`(?m)^(lam: |` + system.SlurmNotice + `|\[\S+\] WARNING: local probe ).*\n`)
+var notes = regexp.MustCompile(`(?m)^(lam: |` + slurm.Notice + `|\[\S+\] WARNING: local probe ).*\n`)
 
 // install puts lam and the program into the directory that all nodes share.
 func install(t *testing.T, dir string) {

@@ -55,11 +55,11 @@ func (c *starter) installScript(ctx context.Context) (err error) {
 
 // configureSteps adds the variables that the srun of a Script needs.
 func (c *starter) configureSteps(ctx context.Context) {
-	slurm, ok := c.System.(*system.Slurm)
+	site, ok := c.System.(system.Stepper)
 	if c.Script == nil || !ok {
 		return
 	}
-	c.Program.Env = append(slices.Concat(c.Program.Env, c.Script.StepVariables(c.step.Record.Temp)), slurm.SiteVariable(ctx, c.Say))
+	c.Program.Env = append(slices.Concat(c.Program.Env, c.Script.StepVariables(c.step.Record.Temp)), site.SiteVariable(ctx, c.Say))
 }
 
 // forgetScript removes the ledger of a job whose script has ended, as no later run will ask for it.

@@ -34,8 +34,8 @@ func (w *scriptSignals) start(ctx context.Context, sys system.System, rules syst
 	w.queue = make(chan os.Signal, 16)
 	go func() {
 		defer close(done)
-		if slurm, ok := sys.(*system.Slurm); ok {
-			slurm.RelayStepSignals(ctx, w.queue)
+		if steps, ok := sys.(system.Stepper); ok {
+			steps.RelayStepSignals(ctx, w.queue)
 		}
 	}()
 	return func() {

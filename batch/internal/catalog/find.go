@@ -18,6 +18,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/system/known"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 )
 
 // Survey is one look at the user's jobs.
@@ -239,7 +240,7 @@ func (s *Survey) locate(ctx context.Context, j *Job) {
 	}
 	j.unasked = err
 	for _, name := range j.names() {
-		for _, task := range s.queues.Tasks(ctx, calls.Identity(name)) {
+		for _, task := range slurm.ClientOf(s.queues).Tasks(ctx, calls.Identity(name)) {
 			if !s.known[name+task] { // it waits, or is about to record itself
 				j.SlurmState, j.over, j.alive = "PENDING", false, &ledger.AliveError{Number: shortID(name), Job: calls.Identity(name)}
 				j.Tasks++

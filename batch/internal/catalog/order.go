@@ -43,7 +43,7 @@ func (s *Survey) Order(ctx context.Context, word string, jobs []*Job, v ledger.V
 		unmark = markUnwanted(jobs)
 	}
 	if isArray && v == ledger.VerbKill { // at once, as waiting tasks would take the places of others
-		failed = q.CancelSlurm(ctx, array)
+		failed = q.Cancel(ctx, array)
 	}
 	for i, j := range jobs {
 		switch r := &results[i]; {
@@ -52,7 +52,7 @@ func (s *Survey) Order(ctx context.Context, word string, jobs []*Job, v ledger.V
 		case isArray:
 			r.Err = failed
 		default:
-			r.Err = q.CancelSlurm(ctx, j.alive.Job)
+			r.Err = q.Cancel(ctx, j.alive.Job)
 		}
 	}
 	for i, j := range jobs {

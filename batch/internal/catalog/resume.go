@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/system/known"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
@@ -32,7 +33,7 @@ type request struct {
 	Request *script.Request `json:"request"`
 }
 
-// Scheduler returns the job's batch system; nil for Slurm, and for one to which lam cannot submit.
+// Scheduler returns the job's batch system; nil for one to which lam cannot submit.
 func (j *Job) Scheduler() system.Scheduler { return known.ByKind(j.owners.Calls.Identity(j.Job).Kind) }
 
 // Request returns how the job was submitted.
@@ -98,7 +99,7 @@ func (s *Survey) Resume(ctx context.Context, j *Job, r *script.Request, sub *scr
 	if _, err := j.owners.CheckEnded(ctx, known.NewClient(s.getenv)); errors.As(err, &ledger.AliveError{}) { // squeue may hide it
 		return &apierror.Exit{Code: job.ExitUsage, Err: fmt.Errorf("cannot resume %s: %w", j.ID, err)}
 	}
-	if cluster := system.ParseName(j.names()[len(j.ResumedAs)]).Cluster; cluster != "" && cluster != s.queues.DefaultCluster(ctx) {
+	if cluster := system.ParseName(j.names()[len(j.ResumedAs)]).Cluster; cluster != "" && cluster != slurm.ClientOf(s.queues).DefaultCluster(ctx) {
 		sub.Options = append([]string{"--clusters=" + cluster}, sub.Options...)
 	}
 	return resubmit(ctx, s.getenv, &j.ledger, *r, sub)
@@ -114,8 +115,8 @@ func resubmit(ctx context.Context, getenv func(string) string, l *ledger.Content
 	}
 	defer reserved.Close()
 	began, accepted := time.Now(), sub.Accepted
-	sub.Client, sub.Scheduler = known.NewClient(getenv), known.ByKind(r.System)
-	sub.Accepted = func(a script.Accepted) {
+	sub.Client, sub.Scheduler = known.NewClient(getenv), known.ByKind(r.Kind())
+	sub.Accepted = func(a system.Accepted) {
 		if a.Err == nil {
 			a.Err = errors.Join(l.AddWaiting(ctx, a.Name, a.Identity, true), reserved.Close())
 			_ = IndexOf(getenv).Submitted(a.Name, a.Identity, sub.Request().Name(), l.Dir, began) //nolint:errcheck // the ledger names it

@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
@@ -37,9 +38,9 @@ type Tracker struct {
 // Attach returns cfg with the hooks of the tracker.
 func (t *Tracker) Attach(ctx context.Context, cfg carry.Config) carry.Config {
 	ctx, t.cfg = context.WithoutCancel(ctx), cfg
-	slurm, inSlurm := cfg.System.(*system.Slurm)
+	run, inSlurm := cfg.System.(*slurm.Job)
 	if inSlurm {
-		cfg.Successor = func(ctx context.Context) (string, error) { return t.successor(ctx, slurm.ID()) }
+		cfg.Successor = func(ctx context.Context) (string, error) { return t.successor(ctx, run.ID()) }
 	}
 	cfg.JobList = IndexOf(t.Getenv)
 	cfg.Observe = func(step *ledger.Step, end *carry.End) {
@@ -153,7 +154,7 @@ func (t *Tracker) readRequest(ctx context.Context) (*script.Request, error) {
 	switch s := t.cfg.System.(type) {
 	case system.Run:
 		return script.RequestIn(ctx, s, caller)
-	case *system.Slurm:
+	case *slurm.Job:
 		r, err := script.RequestOf(caller, func() (string, error) { return s.Control(ctx, "show", "job", s.ID()) })
 		if err == nil && t.Whole {
 			fixed := []string{"--chdir=" + t.cfg.Program.Dir}
@@ -182,7 +183,7 @@ func (t *Tracker) successor(ctx context.Context, after string) (id string, _ err
 	var said strings.Builder
 	err = resubmit(ctx, t.Getenv, &l, *t.request, &script.Submission{
 		Command: script.Command{Options: []string{"--dependency=afterany:" + after}},
-		Stdout:  io.Discard, Stderr: &said, Warn: func(string) {}, Accepted: func(a script.Accepted) { id = a.Number },
+		Stdout:  io.Discard, Stderr: &said, Warn: func(string) {}, Accepted: func(a system.Accepted) { id = a.Number },
 	})
 	if errors.Is(err, ledger.ErrTakenOver) {
 		return t.successor(ctx, after)

@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
@@ -69,13 +70,13 @@ func newFollowStops() *cobra.Command {
 
 // restoreOutput refills the job's output, which the batch system has emptied, if a run fails before carry.Run.
 func (r *runner) restoreOutput(ctx context.Context, failure error) {
-	s, ok := system.NewSlurm(r.Env.Get)
+	s, ok := slurm.Detect(r.Env.Get)
 	if failure == nil || r.carried || !ok || !r.isJob() || !system.Continues(r.Env.Get) {
 		return
 	}
 	dir, _ := r.directory(s, ".") // then nothing is found
 	if err := carry.RestoreOutput(ctx, carry.Config{
-		System: s, Dir: dir, Script: r.script, Stdio: streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, Outputs: system.ScriptOutputs(r.Env.Get),
+		System: s, Dir: dir, Script: r.script, Stdio: streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, Outputs: slurm.ScriptOutputs(r.Env.Get),
 		Say: func(text string) { r.Note("%s", text) },
 	}); err != nil {
 		r.Note("the output of earlier runs comes back when the job resumes: %v", err)

@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpi/mpilib"
@@ -39,7 +40,7 @@ func (fit oneNode) environ() []string {
 // fitOneNode gives a program all slots of its job on this node, and tells the user if the job has other nodes. Where
 // lam does not know how the batch system starts tasks, it refuses a program that may do so.
 func (r *runner) fitOneNode(ctx context.Context, sys system.System, dir string, argv []string) (fit oneNode, _ error) {
-	if _, inSlurm := sys.(*system.Slurm); inSlurm || r.cluster != nil {
+	if _, inSlurm := sys.(*slurm.Job); inSlurm || r.cluster != nil {
 		return fit, nil
 	}
 	size, advice := system.SizeOf(ctx, r.Env.Get), "request one node"

@@ -14,8 +14,8 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/catalog"
 	"github.com/lampause/lampause/batch/internal/script"
-	"github.com/lampause/lampause/batch/internal/slurmjob"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/kernel"
@@ -73,7 +73,7 @@ func newProtect(in *cmdline.Invocation) *cobra.Command {
 			}
 			r.Env.Get = withSubmitted(r.Env.Get, s.Settings.Variables)
 			if s.CountsTasks() {
-				r.Env.Get = withSettings(r.Env.Get, []string{slurmjob.CountedVariable + "=1"})
+				r.Env.Get = withSettings(r.Env.Get, []string{slurm.CountedVariable + "=1"})
 			}
 			s.Lam, s.Getenv = lam, r.Env.Get
 			if err := r.opts.parseScriptFlags(cmd, r.Settings, own, slices.Concat(s.Settings.Flags, args)); err != nil {
@@ -137,7 +137,7 @@ func (r *runner) protect(ctx context.Context, s *script.Script) (err error) {
 	if r.needsCluster(ctx) {
 		return r.protectOnNodes(ctx, s.Argv(), len(s.Settings.Variables) > 0)
 	}
-	if _, inSlurm := sys.(*system.Slurm); r.opts.spares > 0 && !r.opts.quiet && inSlurm {
+	if _, inSlurm := sys.(*slurm.Job); r.opts.spares > 0 && !r.opts.quiet && inSlurm {
 		r.Note("the job has one node, and so no spares; ask for more with --nodes")
 	} else if r.opts.spares > 0 && !r.opts.quiet {
 		r.Note("the job runs on one node, and so has no spares; request more nodes")

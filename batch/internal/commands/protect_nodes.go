@@ -7,6 +7,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/batch/internal/slurmjob"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/lamd/boot/hosts"
 )
@@ -93,7 +94,7 @@ func (r *runner) needsCluster(ctx context.Context) bool {
 
 // storedScript returns the script that this run would resume, or nil.
 func (r *runner) storedScript(ctx context.Context) *ledger.Step {
-	_, inSlurm := r.system.(*system.Slurm)
+	_, inSlurm := r.system.(*slurm.Job)
 	if _, isRun := r.system.(system.Run); !isRun && (!inSlurm || !system.Continues(r.Env.Get)) {
 		return nil
 	}

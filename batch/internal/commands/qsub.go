@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lampause/lampause/batch/internal/script"
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/system/known"
 	"github.com/lampause/lampause/cli/cmdline"
 )
@@ -26,30 +27,31 @@ All options but those below go to %[1]s, and the output and exit status are %[1]
 Variables preset the options below: LAM_BATCH_INTERVAL=30m means --lam-interval=30m.`
 
 func newQsub(in *cmdline.Invocation) *cobra.Command {
-	return newSubmitCommand(in, "qsub", "[SCRIPT [ARG]...]", "PBS or Grid Engine", "--lam-spares 1 job.sh")
+	return newSubmitCommand(in, "qsub", "[SCRIPT [ARG]...]", "Submit a protected batch script to PBS or Grid Engine",
+		fmt.Sprintf(schedulerLong, "qsub", "PBS or Grid Engine", "--lam-spares 1 job.sh"))
 }
 
 func newBsub(in *cmdline.Invocation) *cobra.Command {
-	return newSubmitCommand(in, "bsub", "[COMMAND [ARG]...]", "LSF", "-W 24:00 < job.sh")
+	return newSubmitCommand(in, "bsub", "[COMMAND [ARG]...]", "Submit a protected batch script to LSF", fmt.Sprintf(schedulerLong, "bsub", "LSF", "-W 24:00 < job.sh"))
 }
 
 // newSubmitCommand returns the command that takes the place of a scheduler's.
-func newSubmitCommand(in *cmdline.Invocation, name, operands, systems, example string) *cobra.Command {
+func newSubmitCommand(in *cmdline.Invocation, name, operands, short, long string) *cobra.Command {
 	var o options
 	own := o.scriptFlags()
 	cmd := &cobra.Command{
 		Use:                   name + " [OPTIONS] " + operands,
-		Short:                 "Submit a protected batch script to " + systems,
-		Long:                  fmt.Sprintf(schedulerLong, name, systems, example),
+		Short:                 short,
+		Long:                  long,
 		DisableFlagParsing:    true, // most of them are the scheduler's
 		DisableFlagsInUseLine: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			scheduler := known.BySubmit(name, os.Getenv)
-			c, err := script.ParseFor(scheduler, args, own)
+			c, err := script.Parser{Scheduler: scheduler, Own: own}.Parse(cmd.Context(), args)
 			if err == nil && script.Wrapped() {
 				return passExit(script.PassOn(cmd.Context(), name, c))
 			}
-			if slices.Contains(c.Options, "--help") || name == "bsub" && slices.Contains(c.Options, "-h") { // qsub -h holds the job
+			if slices.ContainsFunc(c.Options, func(word string) bool { return system.HasWord(scheduler.Traits().Help, word) }) {
 				return cmd.Help()
 			}
 			if err != nil {

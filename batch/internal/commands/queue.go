@@ -21,20 +21,15 @@ func NewQueue(ctx context.Context, in *cmdline.Invocation, args []string) (*test
 		return nil, cmdline.WithExit(job.ExitConfig, err)
 	}
 	var o options
-	var c script.Command
 	own := o.scriptFlags()
-	if scheduler == nil {
-		c, err = script.Parse(args, own, func(name, next string) bool { return script.SiteFlag(ctx, name, next) })
-	} else {
-		c, err = script.ParseFor(scheduler, args, own)
-	}
+	c, err := script.Parser{Scheduler: scheduler, Own: own}.Parse(ctx, args)
 	if err == nil {
 		err = testjob.CheckOptions(scheduler, c)
 	}
 	if err != nil {
 		return nil, cmdline.Usage("%v", err)
 	}
-	help := &cobra.Command{Use: "lam " + testjob.SubmitCommand(scheduler)} // for the message about a wrong option
+	help := &cobra.Command{Use: "lam " + scheduler.Traits().Submit} // for the message about a wrong option
 	help.Flags().AddFlagSet(own)
 	if err := o.parseScriptFlags(help, in.Settings, own, c.Own); err != nil {
 		return nil, err

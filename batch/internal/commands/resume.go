@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/catalog"
 	"github.com/lampause/lampause/batch/internal/script"
+	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/known"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/cli/cmdline/progress"
 	"github.com/lampause/lampause/job"
@@ -21,22 +24,22 @@ import (
 func (b Jobs) Resume(cmd *cobra.Command, args []string, inCluster func(word string) error) error {
 	var o options
 	own, ctx := o.scriptFlags(), cmd.Context()
-	siteFlag := func(name, _ string) bool { return script.SiteFlag(ctx, name, "-") }
-	c, err := script.Parse(args, own, siteFlag)
-	if err != nil || len(c.Script) == 0 {
+	parser := script.Parser{Scheduler: known.ByKind(system.KindSlurm), Own: own, NoScript: true} // it has the most kinds of options
+	c, err := parser.Parse(ctx, args)
+	operands := slices.DeleteFunc(slices.Clone(c.Script), func(word string) bool { return word == "--" })
+	if err != nil || len(operands) == 0 {
 		return cmdline.Usage("missing JOB: lam resume JOB [OPTIONS]")
 	}
-	word := c.Script[0]
-	rest := slices.Concat(args[:len(args)-len(c.Script)], c.Script[1:])
+	word := operands[0]
+	rest := slices.Concat(args[:len(args)-len(c.Script)], operands[1:])
 	n, err := b.find(ctx, word, lamDirOf(rest))
-	if n != nil && len(n.jobs) > 0 && n.jobs[0].Scheduler() != nil {
-		c, err = script.ParseFor(n.jobs[0].Scheduler(), rest, own)
-	} else if err == nil {
-		c, err = script.Parse(rest, own, siteFlag)
-	} else {
+	if err != nil {
 		return err
 	}
-	if err == nil {
+	if n != nil && len(n.jobs) > 0 {
+		parser.Scheduler = cmp.Or(n.jobs[0].Scheduler(), parser.Scheduler)
+	}
+	if c, err = parser.Parse(ctx, rest); err == nil {
 		err = own.Parse(c.Own)
 	}
 	if err != nil {
@@ -73,7 +76,7 @@ func pickExample(tasks []*catalog.Job) *catalog.Job {
 
 // resubmit submits a batch job again, with the options of c. given has lam's part of them.
 func (b Jobs) resubmit(cmd *cobra.Command, s *catalog.Survey, j *catalog.Job, given *options, c script.Command) error {
-	sub := &script.Submission{Command: c, Scheduler: j.Scheduler(), Stdout: b.in.Stdout, Stderr: b.in.Stderr, Warn: func(text string) { b.in.Note("%s", text) }}
+	sub := &script.Submission{Command: c, Stdout: b.in.Stdout, Stderr: b.in.Stderr, Warn: func(text string) { b.in.Note("%s", text) }}
 	r, err := j.Request(sub.Warn)
 	if err != nil {
 		return cmdline.Usage("cannot resume %s: %v", j.ID, err)
@@ -93,11 +96,11 @@ func (b Jobs) resubmit(cmd *cobra.Command, s *catalog.Survey, j *catalog.Job, gi
 			return err
 		}
 	}
-	o.requestSpares(sub)
+	sub.Spares = o.spares > 0
 	if r.Flags = o.args(); r.Plain {
 		r.Variables = asPresets(&o)
 	}
-	sub.Accepted = func(a script.Accepted) {
+	sub.Accepted = func(a system.Accepted) {
 		if c := j.Checkpoint; c != nil && !o.quiet && progress.On(b.in.Stderr, "any") != nil {
 			b.in.Note("job %s will continue job %s from checkpoint %d, taken %s ago; `lam job %[1]s` shows it", a.Number, j.ID, c.Epoch, spanText(c.Age))
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/batch/internal/streams"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/cli/cmdline/fileflags"
 	"github.com/lampause/lampause/internal/api/apierror"
@@ -80,7 +81,7 @@ func (r *runner) batch(ctx context.Context, argv []string) error {
 		}
 		link := &call.Link{Stdio: streams.Stdio{os.Stdin, os.Stdout, os.Stderr}}
 		if r.script != nil {
-			link.Outputs = system.ScriptOutputs(r.Env.Get)
+			link.Outputs = slurm.ScriptOutputs(r.Env.Get)
 		}
 		var closed []string
 		if r.cluster == nil {

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"syscall"
 	"time"
 
@@ -18,9 +17,9 @@ import (
 	"github.com/lampause/lampause/batch/internal/catalog"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/script"
-	"github.com/lampause/lampause/batch/internal/slurmjob"
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/cli/cmdline/progress"
 	"github.com/lampause/lampause/internal/base/usertext"
@@ -41,30 +40,7 @@ All options but those below go to sbatch, and the output and exit status are sba
 Variables preset the options below: LAM_BATCH_INTERVAL=30m means --lam-interval=30m.`
 
 func newSbatch(in *cmdline.Invocation) *cobra.Command {
-	var o options
-	own := o.scriptFlags()
-	cmd := &cobra.Command{
-		Use:                   "sbatch [OPTIONS] [SCRIPT [ARG]...]",
-		Short:                 "Submit a batch script that outlives time limits and nodes",
-		Long:                  sbatchLong,
-		DisableFlagParsing:    true, // most of them are sbatch's
-		DisableFlagsInUseLine: true,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := script.Parse(args, own, func(name, next string) bool { return script.SiteFlag(cmd.Context(), name, next) })
-			if err == nil && script.Wrapped() {
-				return passExit(script.PassOn(cmd.Context(), "sbatch", c))
-			}
-			if slices.Contains(c.Options, "-h") || slices.Contains(c.Options, "--help") {
-				return cmd.Help()
-			}
-			if err != nil {
-				return cmdline.Usage("%v", err)
-			}
-			return o.submit(cmd, in, own, &script.Submission{Command: c})
-		},
-	}
-	cmd.Flags().AddFlagSet(own) // for the help text
-	return cmd
+	return newSubmitCommand(in, "sbatch", "[SCRIPT [ARG]...]", "Submit a batch script that outlives time limits and nodes", sbatchLong)
 }
 
 // submit checks lam's part of a command line, whose flags are own, and submits the job.
@@ -75,8 +51,8 @@ func (o *options) submit(cmd *cobra.Command, in *cmdline.Invocation, own *pflag.
 	if err := o.fabric.checkSettings(cmd.Context()); err != nil {
 		return err
 	}
-	o.requestSpares(s)
-	s.Client, s.Stdin, s.Stdout, s.Stderr, s.Dir = system.NewClient(in.Env.Get), in.Stdin, in.Stdout, in.Stderr, o.dir
+	s.Spares = o.spares > 0
+	s.Client, s.Stdin, s.Stdout, s.Stderr, s.Dir = system.NewClient(in.Env.Get, s.Scheduler), in.Stdin, in.Stdout, in.Stderr, o.dir
 	s.Warn = func(text string) { in.Note("%s", text) }
 	if s.Lam, err = os.Executable(); err != nil {
 		return err
@@ -85,17 +61,7 @@ func (o *options) submit(cmd *cobra.Command, in *cmdline.Invocation, own *pflag.
 		return err
 	}
 	s.Accepted = accepted(cmd.Context(), in, o, s)
-	if s.Scheduler == nil && s.CountsTasks() {
-		s.Settings.Variables = append(s.Settings.Variables, slurmjob.CountedVariable+"=1")
-	}
 	return passExit(s.Run(cmd.Context()))
-}
-
-// requestSpares keeps the batch system from ending a job with spares when one of its nodes dies.
-func (o *options) requestSpares(s *script.Submission) {
-	if s.Spares = o.spares > 0; s.Spares && s.Scheduler == nil {
-		s.Options = append([]string{"--no-kill"}, s.Options...)
-	}
 }
 
 // submittedSettings returns the options in a form that holds in any directory and environment.
@@ -106,7 +72,7 @@ func (o *options) submittedSettings(getenv func(string) string) (s script.Settin
 		}
 	}
 	s.Flags, s.Variables = o.args(), []string{catalog.IndexOf(getenv).Variable()}
-	for _, key := range append(system.ScriptVariables(), "LAM_STATE_DIR", "LAM_RUNTIME_DIR", "LAM_NO_SPARE", helper.Variable) {
+	for _, key := range append(slurm.ScriptVariables(), "LAM_STATE_DIR", "LAM_RUNTIME_DIR", "LAM_NO_SPARE", helper.Variable) {
 		if value := os.Getenv(key); value != "" && (key != "LAM_BATCH_JOB" || !script.Inside(os.Getenv)) {
 			s.Variables = append(s.Variables, key+"="+value)
 		}
@@ -127,9 +93,9 @@ func passExit(err error) error {
 }
 
 // accepted returns what records the job of a submission, and tells a user at a terminal what will happen.
-func accepted(ctx context.Context, in *cmdline.Invocation, o *options, s *script.Submission) func(script.Accepted) {
+func accepted(ctx context.Context, in *cmdline.Invocation, o *options, s *script.Submission) func(system.Accepted) {
 	began := time.Now()
-	return func(a script.Accepted) {
+	return func(a system.Accepted) {
 		dir := cmp.Or(o.dir, s.DefaultDir())
 		id, name, identity, err := usertext.ShellWord(a.Number), a.Name, a.Identity, a.Err
 		if err == nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/slurmjob"
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/batch/internal/streams"
-	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/job"
 )
@@ -88,7 +88,7 @@ func (r *runner) throughStep(ctx context.Context, line func(offer string) []stri
 	script := os.Getppid()
 	signals := solo.TakeSignals()
 	defer signal.Stop(signals)
-	offer, err := call.NewOffer(ctx, streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, system.ScriptOutputs(r.Env.Get))
+	offer, err := call.NewOffer(ctx, streams.Stdio{os.Stdin, os.Stdout, os.Stderr}, slurm.ScriptOutputs(r.Env.Get))
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/lampause/lampause/batch/internal/catalog"
-	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 )
 
 // scriptFlag gives lam in a step one variable of the batch script. With --export=NONE the step has
@@ -15,7 +15,7 @@ const scriptFlag = "lam-script-env"
 
 // scriptSettings returns the flags that give lam in a step the script's settings.
 func (r *runner) scriptSettings() (flags []string) {
-	keys := system.ScriptVariables()
+	keys := slurm.ScriptVariables()
 	var common pflag.FlagSet
 	new(options).common(&common)
 	common.VisitAll(func(f *pflag.Flag) { keys = append(keys, presetKey(f)) })

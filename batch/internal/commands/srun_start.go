@@ -12,6 +12,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/slurmjob"
 	"github.com/lampause/lampause/batch/internal/step"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/mpi/mpilib"
 )
@@ -71,7 +72,7 @@ func (s srunCall) isOldJob(ctx context.Context) (bool, error) {
 	if !system.Continues(s.Env.Get) {
 		return false, nil
 	}
-	system, _ := system.NewSlurm(s.Env.Get)
+	system, _ := slurm.Detect(s.Env.Get)
 	dir, err := s.directory(system, ".")
 	if err != nil {
 		return false, err

@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"github.com/lampause/lampause/batch/internal/streams"
-	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/journal"
 )
@@ -185,7 +185,7 @@ func (o *outputFile) cut(r *os.File, offset int64) error {
 	return err
 }
 
-var onlyMessages = regexp.MustCompile(`^((lam: |lampause: |` + system.SlurmNotice + `).*\n(  .*\n)*)*$`)
+var onlyMessages = regexp.MustCompile(`^((lam: |lampause: |` + slurm.Notice + `).*\n(  .*\n)*)*$`)
 
 // messagesAfter returns what others have written after part i, if that is messages of lam and Slurm only.
 func (o *outputFile) messagesAfter(r *os.File, i int) (text []byte, ok bool) {

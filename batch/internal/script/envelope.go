@@ -1,6 +1,7 @@
 package script
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"strconv"
@@ -28,19 +29,22 @@ type Settings struct {
 	Source string // the file that Slurm has read, if there is no Path
 	Digest string // of the script as the user has submitted it
 
-	// Under a system.Scheduler. Options are then those of its submit command.
+	// These are not stored under Slurm.
 	System    system.Kind
 	Arguments []string // of the script, which SubmitCall.Line does not pass on
 	Shell     string   // as in system.SubmitCall
 	Index     string   // as system.Submission.Task
 }
 
+// Kind returns the batch system of the job.
+func (s *Settings) Kind() system.Kind { return cmp.Or(s.System, system.KindSlurm) }
+
 func (s *Settings) values() url.Values {
 	v := url.Values{
 		"flag": s.Flags, "variable": s.Variables, "signal": {s.Signal}, "path": {s.Path}, "submitted": {s.Submitted},
 		"resumes": {s.Resumes}, "dir": {s.Dir}, "option": s.Options, "env": s.Env, "source": {s.Source}, "digest": {s.Digest},
 	}
-	if s.System != "" {
+	if s.Kind() != system.KindSlurm {
 		v["system"], v["argument"], v["shell"], v["index"] = []string{string(s.System)}, s.Arguments, []string{s.Shell}, []string{s.Index}
 	}
 	return v

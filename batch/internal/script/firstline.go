@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
@@ -65,7 +66,7 @@ var harmless = regexp.MustCompile(`^\s*((module|ml|export|set|setenv|shopt|unset
 // Repeated returns the first command before the script's call of lam protect that may do harm when it runs
 // again, or "".
 func (s *Script) Repeated() string {
-	lines := slices.DeleteFunc(strings.Split(s.text, "\n"), isComment)
+	lines := slices.DeleteFunc(strings.Split(s.text, "\n"), system.IsComment)
 	if at := slices.IndexFunc(lines, callsProtect.MatchString); at > 0 && !s.sealed {
 		for _, line := range lines[:at] {
 			if !harmless.MatchString(line) {

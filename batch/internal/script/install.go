@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/batch/internal/carry"
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/base/statefile"
 )
 
@@ -49,7 +50,7 @@ func (s *Script) Install(ctx context.Context, dir string, resumes bool) (argv []
 
 // commands returns the lines of a script without comments and without the call of lam protect.
 func commands(text string) []string {
-	return slices.DeleteFunc(strings.Split(text, "\n"), func(line string) bool { return isComment(line) || callsProtect.MatchString(line) })
+	return slices.DeleteFunc(strings.Split(text, "\n"), func(line string) bool { return system.IsComment(line) || callsProtect.MatchString(line) })
 }
 
 // storeText stores the script. Its beginning is enough unless it runs from there.

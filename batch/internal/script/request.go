@@ -2,6 +2,7 @@ package script
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -13,8 +14,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/lampause/lampause/batch/internal/host"
+	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/internal/base/statefile"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
@@ -147,23 +151,47 @@ func (r *Request) Edited() string {
 
 func digest(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
 
-// drop removes options from the command line and from the script.
-func (r *Request) drop(names ...string) {
-	r.Options, r.Text = without(r.Options, names...), withoutDirectives(r.Text, names...)
-}
-
 // Task returns the job's index in its array; "" for none.
 func (r *Request) Task() string { return cmp.Or(r.Index, parseEnv(r.Env)["SLURM_ARRAY_TASK_ID"]) }
 
 // Name returns the job's name. With --export=NONE no variable has it.
 func (r *Request) Name() string {
-	if r.System != "" { // the job records its name when it runs
+	if r.Kind() != system.KindSlurm { // the job records its name when it runs
 		return filepath.Base(cmp.Or(r.Path, "script"))
 	}
 	env := parseEnv(r.Env)
-	return cmp.Or(env["SLURM_JOB_NAME"], r.value("--job-name", "-J"), env["SBATCH_JOB_NAME"], filepath.Base(cmp.Or(r.Submitted, r.Path, "sbatch")))
+	return cmp.Or(env["SLURM_JOB_NAME"], slurm.LastValue(append(slurm.Directives(r.Text), r.Options...), "--job-name", "-J"), env["SBATCH_JOB_NAME"], filepath.Base(cmp.Or(r.Submitted, r.Path, "sbatch")))
 }
 
-func (r *Request) value(long, short string) string {
-	return lastValue(append(directives(r.Text), r.Options...), long, short)
+// RequestIn is RequestOf under a scheduler.
+func RequestIn(ctx context.Context, run system.Run, pid int) (*Request, error) {
+	argv := []string{run.ScriptPath()}
+	if argv[0] == "" {
+		return nil, errors.New("the job is a command, and has no script")
+	}
+	for _, pid := range host.Lineage(pid) {
+		if line := commandLine(pid); slices.Contains(line, argv[0]) {
+			argv = line[slices.Index(line, argv[0]):]
+		}
+	}
+	s, err := Open(argv)
+	if err != nil {
+		return nil, err
+	}
+	if !s.whole {
+		return nil, errTooLargeToKeep
+	}
+	var given system.Options
+	if s.sealed {
+		given, _ = system.SplitOptions(s.Settings.Options, run.Scheduler().CountValues)
+		given = append(system.Options{}, given...)
+	}
+	sub, err := run.Resubmission(ctx, given)
+	if err != nil {
+		return nil, err
+	}
+	wd, _ := syscall.Getwd() // Again reports a directory that is gone
+	r := &Request{Settings: s.Settings, Text: s.text, Args: s.args, Plain: true}
+	r.System, r.Options, r.Env, r.Index, r.Dir = run.Scheduler().Traits().Kind, sub.Options.Words(), sub.Env, sub.Task, cmp.Or(r.Dir, run.Home(), wd)
+	return r, nil
 }

@@ -3,7 +3,6 @@ package script
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -14,61 +13,47 @@ import (
 	"strings"
 
 	"github.com/lampause/lampause/batch/internal/system"
-	"github.com/lampause/lampause/internal/api/apierror"
-	"github.com/lampause/lampause/job"
 )
 
 // Again submits r as a job that resumes the ledger in a directory. The options of s win over those of r.
 //
 // Expected errors: as Run; one for options that would make another job of it.
 func (s *Submission) Again(ctx context.Context, r Request, ledger string) error {
-	if s.Wrap != nil || len(s.Script) > 0 || s.Scheduler == nil && has(s.Options, "array") {
-		return &apierror.Exit{Code: job.ExitUsage, Err: errors.New("a job resumes with its own script, arguments and array index: name one job, and give only other options")}
+	again := system.Resumption{Given: s.splitOptions(s.Options), Job: r.Name(), Plain: r.Plain}
+	again.Options, again.Script, again.Env, again.Task = s.splitOptions(r.Options), r.Text, r.Env, r.Task()
+	again.Name, again.Args = filepath.Base(cmp.Or(r.Path, "script")), r.Args
+	if len(s.Script) > 0 {
+		return usageError(system.ErrOtherJob)
+	}
+	if err := s.overrule(&again); err != nil {
+		return usageError(err)
 	}
 	if _, err := os.Stat(r.Dir); err != nil {
 		return fmt.Errorf("the job needs the directory that it was submitted from: %w", err)
 	}
-	if s.Scheduler == nil {
-		if has(s.Options, "quiet") { // Accepted needs the line
-			s.Options, s.Stdout = without(s.Options, "quiet"), io.Discard
-		}
-		r.overrule(s.Options)
+	if again.Quiet {
+		s.Stdout = io.Discard
 	}
-	s.task = r.Task()
 	r.Variables = slices.DeleteFunc(slices.Clone(r.Variables), func(v string) bool { return strings.HasPrefix(v, system.JobVariable+"=") })
-	r.Variables = append(r.Variables, system.JobVariable+"="+filepath.Base(ledger))
-	s.env = append(r.environment(os.Environ()), r.Variables...)
-	r.Env, r.Resumes, r.Signal = sbatchVariables(s.env), ledger, cmp.Or(s.Signal, r.Signal)
-	if s.Settings, s.plain, s.Dir = r.Settings, r.Plain, filepath.Dir(ledger); s.Scheduler != nil {
-		return s.againFor(ctx, r)
-	}
-	s.Options = r.Options
-	return s.submitAs(ctx, filepath.Base(cmp.Or(r.Path, "script")), r.Text, r.Args...)
+	r.Variables, r.Resumes = append(r.Variables, system.JobVariable+"="+filepath.Base(ledger)), ledger
+	s.env = slices.Concat(r.environment(os.Environ()), r.Variables, []string{"PWD=" + r.Dir})
+	s.Settings, s.plain, s.Dir, again.Env = r.Settings, r.Plain, filepath.Dir(ledger), s.env
+	return s.submitText(ctx, again.Submission)
 }
 
-// overrule drops the options that held for one submission only, and adds new ones.
-func (r *Request) overrule(options []string) {
-	r.drop("array", "begin", "deadline", "dependency", "export-file", "hold", "no-requeue", "parsable", "quiet", "wait")
-	env := parseEnv(r.Env)
-	own := []string{"--job-name=" + r.Name()}
-	if task := r.Task(); task != "" {
-		own = append(own, "--array="+task)
+// overrule gives a stored job its new options. Unless the scheduler knows better, a new one replaces the old one, or adds
+// to a list: of two entries of a list, the submit command takes the last.
+func (s *Submission) overrule(r *system.Resumption) error {
+	if scheduler, ok := s.Scheduler.(system.Overruler); ok {
+		return scheduler.Overrule(r)
 	}
-	if r.Plain { // only variables reach its calls of lam
-		own = append(own, "--export=ALL")
-	}
-	if has(slices.Concat(directives(r.Text), r.Options), "clusters") { // it may have named several
-		own = append(own, "--clusters="+env["SLURM_CLUSTER_NAME"])
-	}
-	for _, rivals := range [][]string{{"mem", "mem-per-cpu", "mem-per-gpu"}, {"exclusive", "oversubscribe"}, {"core-spec", "thread-spec"}} {
-		if has(options, rivals...) {
-			r.drop(rivals...)
-		} else if has(r.Options, rivals...) {
-			r.Text = withoutDirectives(r.Text, rivals...)
+	for _, o := range r.Given {
+		if !system.HasWord(s.Scheduler.Traits().Lists, o[0]) {
+			r.Options = r.Options.Without(o[0])
 		}
 	}
-	r.Options = slices.DeleteFunc(r.Options, func(word string) bool { return slices.Contains(own, word) }) // from the last time
-	r.Options = slices.Concat(r.Options, own, options)
+	r.Options = append(r.Options, r.Given...)
+	return nil
 }
 
 // The kinds of variables, by name.

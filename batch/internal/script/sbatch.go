@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -38,9 +37,6 @@ func Wrapped() bool { return tried() != nil }
 //
 // Expected errors: exec.ErrNotFound.
 func PassOn(ctx context.Context, name string, c Command) error {
-	if c.Wrap != nil {
-		c.Options = append(c.Options, "--wrap="+*c.Wrap)
-	}
 	cmd := submitCommand(ctx, name, nil, slices.Concat(c.Options, c.Script)...)
 	if cmd.Err != nil {
 		return cmd.Err
@@ -72,11 +68,7 @@ func submitCommand(ctx context.Context, name string, env []string, args ...strin
 }
 
 func (s *Submission) command(ctx context.Context, args []string) *exec.Cmd {
-	name := "sbatch"
-	if s.Scheduler != nil {
-		name = s.Scheduler.Traits().Submit
-	}
-	cmd := submitCommand(ctx, name, s.env, slices.Concat(s.Options, args)...)
+	cmd := submitCommand(ctx, s.Scheduler.Traits().Submit, s.env, slices.Concat(s.Options, args)...)
 	if s.Settings.Resumes != "" {
 		cmd.Dir = s.Settings.Dir
 	}
@@ -93,31 +85,15 @@ func (s *Submission) call(ctx context.Context, stdin io.Reader, args ...string) 
 	return nil
 }
 
-var acceptedLine = regexp.MustCompile(`(?m)^(?:Submitted batch job )?(\d+)(?:(?:;| on cluster )(\S+))?\n`)
-
 // findJob calls Accepted for the first job that the output of the submit command names.
 func (s *Submission) findJob(ctx context.Context, lines string) {
 	if s.accepted {
 		return
 	}
-	if a := FindAccepted(ctx, s.Scheduler, s.Client, lines, s.task); a.Number != "" {
+	if a := s.Scheduler.Accepted(ctx, s.Client, lines, s.task); a.Number != "" {
 		s.accepted = true
 		s.Accepted(a)
 	}
-}
-
-// FindAccepted returns the job that the output of a submit command names; its Number is empty if there is none. A nil
-// scheduler is Slurm. task is as in system.Submission.
-func FindAccepted(ctx context.Context, scheduler system.Scheduler, c *system.Client, output, task string) (a Accepted) {
-	switch m := acceptedLine.FindStringSubmatch(output); {
-	case scheduler != nil:
-		a.Name, a.Identity = scheduler.Accepted(ctx, c, output, task)
-		a.Number = a.Identity.Number
-	case m != nil:
-		a.Number = strings.TrimSuffix(m[1]+"_"+task, "_")
-		a.Name, a.Identity, a.Err = c.Accepted(ctx, a.Number, m[2])
-	}
-	return a
 }
 
 // receipt passes the output of the submit command on, and has its lines read. With sbatch --wait, the command runs as
@@ -136,9 +112,4 @@ func (r *receipt) Write(p []byte) (int, error) {
 	r.read(string(r.line[:end]))
 	r.line = r.line[end:]
 	return len(p), nil
-}
-
-// sbatchVariables returns the part of an environment that sets options of sbatch.
-func sbatchVariables(env []string) []string {
-	return slices.DeleteFunc(slices.Clone(env), func(v string) bool { return !strings.HasPrefix(v, "SBATCH_") })
 }

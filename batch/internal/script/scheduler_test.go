@@ -30,7 +30,7 @@ func TestParseFor(t *testing.T) {
 		{system.KindLSF, "-Is bash", "an interactive job"},
 	} {
 		scheduler := known.ByKind(c.kind)
-		command, err := ParseFor(scheduler, strings.Fields(c.line), own)
+		command, err := Parser{Scheduler: scheduler, Own: own}.Parse(t.Context(), strings.Fields(c.line))
 		var source system.Source
 		if err == nil {
 			options, _ := system.SplitOptions(command.Options, scheduler.CountValues)

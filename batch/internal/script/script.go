@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 )
 
 // Script is the batch script of a running job.
@@ -21,7 +22,7 @@ type Script struct {
 	Settings    Settings
 	Lam         string              // path of lam
 	Getenv      func(string) string // finds Slurm's commands
-	Run         system.Run          // nil unless the job is of a system.Scheduler
+	Run         system.Run          // nil unless the job is of a system.Detector
 	PassWarning bool                // the script gets the signal before its time limit
 
 	interpreter []string // empty: as its first line says
@@ -113,6 +114,9 @@ func (s *Script) Exec() error {
 	}
 	return execute(s.command(path), append(os.Environ(), plainVariable+"="+strconv.Itoa(os.Getpid())))
 }
+
+// CountsTasks reports whether an #SBATCH line has --ntasks.
+func (s *Script) CountsTasks() bool { return slurm.CountsTasks(slurm.Directives(s.text)) }
 
 // IsJob implements carry.Script.
 func (s *Script) IsJob() bool {

@@ -1,11 +1,15 @@
 package script
 
 import (
+	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 
 	"github.com/spf13/pflag"
 	"golang.org/x/sys/unix"
@@ -15,16 +19,23 @@ func TestParse(t *testing.T) {
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	own.String("lam-dir", "", "")
 	own.Bool("preflight", false, "")
+	bin := t.TempDir()
+	t.Setenv("PATH", bin)
+	for name, text := range map[string]string{"job": "", "true": "", "sbatch": "#!/bin/sh\necho '      --site   of a plugin\n      --wrap[=command]'\n"} {
+		if err := os.WriteFile(filepath.Join(bin, name), []byte(text), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for line, want := range map[string]string{
 		"-N 2 -Wn4 -QJ x -k job -n 1":           "-N 2 -Wn4 -QJ x -k||job -n 1",
 		"--time 5 --pars --exclusive job":       "--time=5 --pars --exclusive||job",
-		"--wait-all-nodes 1 --wait -- -job":     "--wait-all-nodes=1 --wait||-job",
+		"--wait-all-nodes 1 --wait -- -job":     "--wait-all-nodes=1 --wait||-- -job",
 		"--lam-dir d --preflight job --lam-dir": "|--lam-dir=d --preflight|job --lam-dir",
 		"--site job":                            "--site||job",
 		"--unknown job":                         "--unknown=job||",
-		"--wrap true -J --lam-dir":              "-J --lam-dir||",
+		"--wrap true -J --lam-dir":              "--wrap=true -J --lam-dir||",
 	} {
-		c, err := Parse(strings.Fields(line), own, func(name, _ string) bool { return name == "site" || name == "wrap" })
+		c, err := Parser{Scheduler: &slurm.Scheduler{}, Own: own}.Parse(t.Context(), strings.Fields(line))
 		if got := strings.Join(c.Options, " ") + "|" + strings.Join(c.Own, " ") + "|" + strings.Join(c.Script, " "); err != nil || got != want {
 			t.Errorf("%s: %s, %v; want %s", line, got, err, want)
 		}

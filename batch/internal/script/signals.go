@@ -13,6 +13,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/step"
 	"github.com/lampause/lampause/batch/internal/step/node"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/mpi/mpilib"
 )
@@ -53,7 +54,7 @@ func (s *Script) Warning() (sig unix.Signal, before time.Duration) {
 		return 0, 0
 	}
 	spec := s.Settings.Signal
-	if all := signalOption.FindAllStringSubmatch(strings.Join(directives(s.text), " "), -1); spec == "" && len(all) > 0 {
+	if all := signalOption.FindAllStringSubmatch(strings.Join(slurm.Directives(s.text), " "), -1); spec == "" && len(all) > 0 {
 		spec = all[len(all)-1][1]
 	}
 	name, seconds, _ := strings.Cut(spec[strings.LastIndexByte(spec, ':')+1:], "@")

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/internal/files/mask"
 	"github.com/lampause/lampause/test/progtest"
 	"github.com/lampause/lampause/test/slurmtest"
@@ -84,7 +84,7 @@ func (s site) raw(name string) string {
 	return string(text)
 }
 
-var messages = regexp.MustCompile(`(?m)^((lam: |` + system.SlurmNotice + `).*|Terminated)\n`)
+var messages = regexp.MustCompile(`(?m)^((lam: |` + slurm.Notice + `).*|Terminated)\n`)
 
 func (s site) want(name, want string) {
 	s.t.Helper()

@@ -62,7 +62,8 @@ func StandIn(ctx context.Context, lam string, argv []string) error {
 	env := parseEnv(os.Environ())
 	job := env.atStart(plain, dir)
 	if kind, err := statefile.Read(filepath.Join(dir, systemName), statefile.Small); err == nil && !strings.HasPrefix(name, "ssh") {
-		return standInFor(ctx, known.ByKind(system.Kind(kind)), dir, argv, &taskStarter{plain: plain, start: job, own: env})
+		scheduler, _ := known.ByKind(system.Kind(kind)).(system.Detector)
+		return standInFor(ctx, scheduler, dir, argv, &taskStarter{plain: plain, start: job, own: env})
 	}
 	if strings.HasPrefix(name, "ssh") && remote.Serves(ctx, argv[1:], func(key string) string { return job[key] }) {
 		return fmt.Errorf("run %s: %w", lam, syscall.Exec(lam, append([]string{"ssh"}, argv[1:]...), job.list()))
@@ -85,7 +86,7 @@ func StandIn(ctx context.Context, lam string, argv []string) error {
 }
 
 // standInFor is StandIn for a command of a scheduler. Its links count, as several names share one program.
-func standInFor(ctx context.Context, scheduler system.Scheduler, dir string, argv []string, t *taskStarter) (err error) {
+func standInFor(ctx context.Context, scheduler system.Detector, dir string, argv []string, t *taskStarter) (err error) {
 	if t.slots, err = system.StoredSlots(dir); err != nil || scheduler == nil || len(t.slots) == 0 {
 		return fmt.Errorf("the job's hosts in %s cannot be read: %w", dir, cmp.Or(err, io.ErrUnexpectedEOF))
 	}

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"github.com/lampause/lampause/batch/internal/nodes"
-	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/internal/api/hostfile"
 )
 
@@ -16,8 +16,8 @@ import (
 type Allocation struct{ nodes.Caller }
 
 // system returns the client of Slurm's controller.
-func (a *Allocation) system() *system.Slurm {
-	s, _ := system.NewSlurm(a.Env.Get)
+func (a *Allocation) system() *slurm.Job {
+	s, _ := slurm.Detect(a.Env.Get)
 	return s
 }
 

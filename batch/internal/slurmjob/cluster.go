@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/nodes"
 	"github.com/lampause/lampause/batch/internal/step/layout"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpi/mpilib"
 )
@@ -172,7 +173,7 @@ func (a *Allocation) stepOn(count int, more ...string) []string {
 
 // unexported returns the variables by which the submitter found Slurm, as far as the job lacks them (--export).
 func (a *Allocation) unexported() (all []string) {
-	for _, key := range system.ScriptVariables() {
+	for _, key := range slurm.ScriptVariables() {
 		if value := a.Env.Get(key); value != "" && value != os.Getenv(key) {
 			all = append(all, key+"="+value)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/carry"
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/nodes"
-	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/internal/base/statefile"
@@ -29,9 +29,9 @@ import (
 // Heir implements nodes.Extras. The job's other steps outlive the node of the batch script, and nothing else would
 // end the job.
 func (s allocated) Heir(ctx context.Context, step string) hosts.Heir {
-	a, slurm := s.n.a, s.Slurm
-	said := filepath.Join(slurm.Home(), "slurm-"+slurm.ID()+".out")
-	if all := system.ScriptOutputs(a.Env.Get); len(all) > 0 && regular(all[0].Path) {
+	a := s.n.a
+	said := filepath.Join(s.Home(), "slurm-"+s.ID()+".out")
+	if all := slurm.ScriptOutputs(a.Env.Get); len(all) > 0 && regular(all[0].Path) {
 		said = all[0].Path
 	}
 	node := a.Env.Get("SLURMD_NODENAME")
@@ -39,7 +39,7 @@ func (s allocated) Heir(ctx context.Context, step string) hosts.Heir {
 	if err != nil {
 		lam = "lam"
 	}
-	o, err := slurm.Outlook(ctx)
+	o, err := s.Outlook(ctx)
 	if err != nil {
 		o.Grace = cmp.Or(o.Grace, graceUsual)
 	}

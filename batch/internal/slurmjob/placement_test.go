@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 )
 
 // variables is an environment.
@@ -23,7 +25,7 @@ func TestSpreadOver(t *testing.T) {
 		{"./a", 0, four + asked, "16: 4 4 4 4"},
 		{"./a", 1, four + asked, "12: 4 4 4 [4]"},
 		{"./a", 1, four + asked + " SLURM_NTASKS_PER_NODE=", "16: 6 5 5 [6]"},
-		{"./a", 1, four + asked + " " + CountedVariable + "=1", "16: 6 5 5 [6]"},
+		{"./a", 1, four + asked + " " + slurm.CountedVariable + "=1", "16: 6 5 5 [6]"},
 		{"./a", 1, four + "SLURM_NTASKS=6 SLURM_TASKS_PER_NODE=2(x2),1(x2) SLURM_JOB_CPUS_PER_NODE=2,4,1(x2)", "6: 2 3 1 [3]"},
 		{"-n 2 ./a", 0, four + asked, "2: 1 1 [1] [1]"},
 		{"-n 9 ./a", 1, four + asked, "9: 7 1 1 [7]"},

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/internal/api/hostfile"
 )
 
 // allocated is Slurm's system.Allocation and nodes.Extras.
 type allocated struct {
-	*system.Slurm
+	*slurm.Job
 	n *OnNodes
 }
 
@@ -38,7 +39,7 @@ func (s allocated) View([]system.Host) system.View {
 // NodeTimeout implements nodes.Extras.
 func (s allocated) NodeTimeout(ctx context.Context) time.Duration {
 	config, _ := s.Config(ctx) // then it is unknown
-	return system.SlurmdTimeout(config)
+	return slurm.SlurmdTimeout(config)
 }
 
 // Crowded implements nodes.Extras.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/test/progtest"
 	"github.com/lampause/lampause/test/slurmtest"
 	"github.com/lampause/lampause/test/tier"
@@ -309,7 +309,7 @@ func wantUndisturbed(t *testing.T, c *slurmtest.Cluster, job map[string]string, 
 	}
 }
 
-var message = regexp.MustCompile(`^(lam: |` + system.SlurmNotice + `)`)
+var message = regexp.MustCompile(`^(lam: |` + slurm.Notice + `)`)
 
 // wantOutput compares a file without the messages of lam and Slurm, and returns those.
 func wantOutput(t *testing.T, c *slurmtest.Cluster, name, want string) (said string) {

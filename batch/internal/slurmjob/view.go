@@ -6,6 +6,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/step/layout"
 	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/internal/api/hostfile"
 )
 
@@ -43,15 +44,12 @@ func viewOf(n int, getenv func(string) string) (view, error) {
 	return v, nil
 }
 
-// CountedVariable is 1 in Allocation.Env if the job is known to have the option --ntasks.
-const CountedVariable = "LAM_COUNTED_TASKS"
-
 // countedTasks returns the --ntasks of a job on so many nodes; 0 if its tasks follow from its nodes. Slurm sets
 // SLURM_NTASKS for --ntasks-per-node, too.
 func countedTasks(nodes int, getenv func(string) string) int {
 	tasks, _ := strconv.Atoi(getenv("SLURM_NTASKS")) // 0 if unset
 	perNode, _ := strconv.Atoi(getenv("SLURM_NTASKS_PER_NODE"))
-	if tasks == nodes*perNode && getenv(CountedVariable) == "" {
+	if tasks == nodes*perNode && getenv(slurm.CountedVariable) == "" {
 		return 0
 	}
 	return tasks

@@ -7,7 +7,7 @@ import (
 	"regexp"
 
 	"github.com/lampause/lampause/batch/internal/ledger"
-	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/job"
 )
 
@@ -42,7 +42,7 @@ func onlyOwnMessages(path string, from, to int64) bool {
 // The beginnings of lam's messages, and of those of lam or Slurm.
 var (
 	ownMessage = regexp.MustCompile(messagePrefix)
-	anyMessage = regexp.MustCompile(messagePrefix + "|" + system.SlurmNotice)
+	anyMessage = regexp.MustCompile(messagePrefix + "|" + slurm.Notice)
 )
 
 // onlyMessages reports whether a part of a file has nothing but messages of lam and Slurm.

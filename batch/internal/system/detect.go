@@ -68,8 +68,10 @@ func Detect(ctx context.Context, s Settings, getenv func(string) string, schedul
 			return condor, nil
 		}
 		for _, scheduler := range schedulers {
-			if run := scheduler.Detect(ctx, d); run != nil {
-				return run, nil
+			if detector, ok := scheduler.(Detector); ok {
+				if run := detector.Detect(ctx, d); run != nil {
+					return run, nil
+				}
 			}
 		}
 	}
@@ -95,9 +97,9 @@ func (s *Settings) SetDefaults(grace time.Duration, signals ...unix.Signal) {
 
 // NewJob returns the job whose own ID is own. If shared is another ID, it works in the ledger of that one.
 func (d *Detected) NewJob(own, shared string) Job {
-	j := Job{ID: own, Run: d.RunName, Identity: Identity{Kind: KindOther}, Outputs: outputsOf(d.Rules.Leader)}
+	j := Job{ID: own, Run: d.RunName, Identity: Identity{Kind: KindOther}, Outputs: OutputsOf(d.Rules.Leader)}
 	if len(j.Outputs) < 2 { // the signal that ends the run has killed Leader
-		j.Outputs = outputsOf(os.Getpid())
+		j.Outputs = OutputsOf(os.Getpid())
 	}
 	if named := d.getenv(JobVariable); named != "" {
 		j.Named = true

@@ -35,18 +35,18 @@ var ErrCannotAsk = errors.New("its batch system cannot be asked")
 
 // Client is the Querier that runs the commands of batch systems. Query is not safe for concurrent use.
 type Client struct {
+	Ask Asker // RunIn
+
 	getenv     func(string) string
-	run        asker
 	schedulers []Scheduler
 	lists      bool
-	clusters   map[string]*slurmCluster
 	silent     map[string]error             // by server: each question would take AskLimit again
 	resuming   map[Kind]map[Identity]string // values of JobVariable
 }
 
 // NewClient returns a Client that asks anew about each job.
 func NewClient(getenv func(string) string, schedulers ...Scheduler) *Client {
-	return &Client{getenv: getenv, run: ask, schedulers: schedulers, clusters: map[string]*slurmCluster{}}
+	return &Client{getenv: getenv, Ask: RunIn, schedulers: schedulers}
 }
 
 // Getenv returns a variable of the job, or of the user's session.
@@ -54,10 +54,14 @@ func (c *Client) Getenv(key string) string { return c.getenv(key) }
 
 // Run runs a command of a batch system within AskLimit, and returns what it prints. A nil env is our own.
 func (c *Client) Run(ctx context.Context, env []string, name string, args ...string) (string, error) {
-	return c.run(ctx, env, name, args...)
+	return c.Ask(ctx, "", env, name, args...)
 }
 
-func (c *Client) scheduler(kind Kind) Scheduler {
+// Lists reports whether the client is of NewLister.
+func (c *Client) Lists() bool { return c.lists }
+
+// Scheduler returns the client's scheduler of a kind, or nil.
+func (c *Client) Scheduler(kind Kind) Scheduler {
 	if i := slices.IndexFunc(c.schedulers, func(s Scheduler) bool { return s.Traits().Kind == kind }); i >= 0 {
 		return c.schedulers[i]
 	}
@@ -77,10 +81,8 @@ func (c *Client) Query(ctx context.Context, id Identity) (s Status, err error) {
 	if err := c.silent[server]; err != nil {
 		return s, err
 	}
-	if scheduler := c.scheduler(id.Kind); scheduler != nil {
+	if scheduler := c.Scheduler(id.Kind); scheduler != nil {
 		s, err = scheduler.Query(ctx, c, id)
-	} else if id.Kind == KindSlurm {
-		s, err = c.querySlurm(ctx, id)
 	} else {
 		err = ErrCannotAsk
 	}
@@ -97,15 +99,10 @@ func (c *Client) Query(ctx context.Context, id Identity) (s Status, err error) {
 //
 // Expected errors: those of Query and of the batch system's command.
 func (c *Client) Cancel(ctx context.Context, id Identity) error {
-	scheduler := c.scheduler(id.Kind)
-	if scheduler == nil {
-		return c.CancelSlurm(ctx, id)
-	}
 	if status, err := c.Query(ctx, id); err != nil || status.Ended {
 		return err
 	}
-	_, err := c.Run(ctx, nil, LocateIn(scheduler.Traits().Cancel, scheduler.SearchPath(c)), id.Number)
-	return err
+	return c.Scheduler(id.Kind).Cancel(ctx, c, id)
 }
 
 // OtherServerError says that the commands here do not reach the server of a job.
@@ -116,7 +113,7 @@ func OtherServerError(id Identity, here string) error {
 // Resuming implements Querier.
 func (c *Client) Resuming(ctx context.Context, kind Kind, ledger string) (jobs []Identity, err error) {
 	named, known := c.resuming[kind]
-	if scheduler := c.scheduler(kind); !known && scheduler != nil {
+	if scheduler := c.Scheduler(kind); !known && scheduler != nil {
 		named, err = scheduler.JobVariables(ctx, c, userName(c.getenv))
 	}
 	if c.lists && err == nil {

@@ -8,23 +8,22 @@ import (
 	"github.com/lampause/lampause/internal/base/usertext"
 )
 
-// Scheduler is a batch system other than Slurm, seen from any of its hosts. Each has a package below this one, and
-// package known lists them. Its methods reach the system's commands through a Client.
+// Scheduler is a batch system, seen from any of its hosts. Each has a package below this one, and package known lists
+// them. Its methods reach the system's commands through a Client.
 type Scheduler interface {
 	Traits() Traits
 	// SearchPath lists the directories that may have its commands, as PATH does.
 	SearchPath(c *Client) string
 
-	// Detect returns the run that this process belongs to, or nil.
-	Detect(ctx context.Context, d *Described) Run
-	// Identify sets Identity and First, and reports whether the variables are those of one of its jobs.
-	Identify(ctx context.Context, c *Client, j *Job) bool
 	// Query is Querier.Query.
 	Query(ctx context.Context, c *Client, id Identity) (Status, error)
+	// Cancel ends a job that has not ended.
+	Cancel(ctx context.Context, c *Client, id Identity) error
 	// JobVariables returns the JobVariable of those of a user's jobs that have one.
 	JobVariables(ctx context.Context, c *Client, user string) (map[Identity]string, error)
 
-	// CountValues returns how many words after args[0], an option of the submit command, belong to it.
+	// CountValues returns how many words after args[0], an option of the submit command, belong to it. An option with
+	// two dashes has none: see LongOptions.
 	CountValues(args []string) int
 	// FindScript says what the operands of the submit command have the job run.
 	//
@@ -33,34 +32,74 @@ type Scheduler interface {
 	// Submit returns how the submit command is called. start is the command that the job has to run, with the
 	// path of its script as the last argument; "" for a script that stays as it is.
 	Submit(s Submission, start string) SubmitCall
-	// Accepted finds the job in the output of the submit command, and returns its Job.ID; "" for none. task is as
-	// in Submission.
-	Accepted(ctx context.Context, c *Client, output, task string) (string, Identity)
+	// Accepted finds the job in the output of the submit command. task is as in Submission.
+	Accepted(ctx context.Context, c *Client, output, task string) Accepted
+}
 
+// Detector is a Scheduler whose jobs are a Run, and start tasks by the system's own commands.
+type Detector interface {
+	Scheduler
+	// Detect returns the run that this process belongs to, or nil.
+	Detect(ctx context.Context, d *Described) Run
+	// Identify sets Identity and First, and reports whether the variables are those of one of its jobs.
+	Identify(ctx context.Context, c *Client, j *Job) bool
 	// PlanTasks reads a command line of one of Traits.Starters. It returns nil if that asks for a new job.
 	//
 	// Expected errors: one for users.
 	PlanTasks(argv []string, job TaskContext) (*Tasks, error)
 }
 
+// LongOptions is a Scheduler with options that begin with two dashes and take a value. lam joins the two words by "=".
+type LongOptions interface {
+	// TakesValue reports whether the word after --name is its value. help returns that of the submit command. next is ""
+	// if any word may be an operand.
+	TakesValue(name, next string, help func() []byte) bool
+}
+
+// Overruler is a Scheduler that knows more of a stored job's options than that a new one replaces the old.
+type Overruler interface {
+	// Overrule changes r for the job that resumes it.
+	//
+	// Expected errors: ErrOtherJob.
+	Overrule(r *Resumption) error
+}
+
 // Traits are the names of a Scheduler.
 type Traits struct {
-	Kind   Kind
-	Submit string // the command
-	Cancel string // the command that ends a job
-	Lists  string // its options that add to a list
-	Sign   string // a command that tells it from others with the same Submit
+	Kind    Kind
+	Submit  string // the command
+	Lists   string // its options that add to a list
+	Informs string // its options with which it only prints something
+	Help    string // those for which lam prints its own help
+	Presets string // the prefix of the variables that set its options; "" for none
+	Sign    string // a command that tells it from others with the same Submit
+	// DryRun is the option with which it only checks a job; "" for none. Such a command is left to refuse a script that
+	// cannot run, and checks its options before it reads a script from its standard input.
+	DryRun string
 
 	NumberVariable string   // has the id of a job
 	Clients        []string // commands that talk to the server
 	Starters       []string // commands that start tasks on a job's hosts
 }
 
-// Run is a run of a job of a Scheduler, seen from within.
+// Accepted is a job that the batch system has accepted.
+type Accepted struct {
+	Number   string // for users; "" if there is no job
+	Name     string // as Job.ID
+	Identity Identity
+	Err      error // why Name is unknown
+}
+
+// NewAccepted returns the job of a name, which users know by the number of its identity.
+func NewAccepted(name string, id Identity) Accepted {
+	return Accepted{Number: id.Number, Name: name, Identity: id}
+}
+
+// Run is a run of a job of a Detector, seen from within.
 type Run interface {
 	System
 	Allocation
-	Scheduler() Scheduler
+	Scheduler() Detector
 	// ScriptPath returns the batch system's copy of the job's script; "" if the job is a command.
 	ScriptPath() string
 	// Interpreter returns the command by which the batch system would run a script; nil if its #! line decides.
@@ -138,8 +177,8 @@ type Submission struct {
 	Source
 	Script string   // its text
 	Spares bool     // the job has to outlive a node
-	Env    []string // of Run.Resubmission: the submit command runs with exactly these variables
-	Task   string   // likewise: the job is this task of an array of its own
+	Env    []string // of the submit command; from Run.Resubmission, it runs with exactly these
+	Task   string   // the job is this task of an array of its own
 }
 
 // SubmitCall is a call of the submit command.
@@ -151,7 +190,31 @@ type SubmitCall struct {
 	Line string
 	// Shell, unless empty, is the interpreter that the user has asked for, and that could not run Line.
 	Shell string
+
+	Recorded Options // unless nil, these and not those of the Submission serve for a job that resumes this one
+	// Optional follows Options. If a site refuses it, the job is submitted without, and WithoutOptional is printed.
+	Optional, WithoutOptional string
+
+	Unsealed  bool     // the submit command will refuse the script
+	Err       error    // lam has to refuse it
+	Warnings  []string // for the user
+	Variables []string // NAME=VALUE, for lam in the job
+	Signal    string   // that the job has asked to be warned by, in the system's notation
+	Dir       string   // in which the job starts, if an option says so
+	Memory    float64  // bytes that the job asks for, at least
 }
+
+// Resumption is a stored job that is submitted again.
+type Resumption struct {
+	Submission
+	Given Options // for the new job
+	Job   string  // its name
+	Plain bool    // the script is not protected as a whole, and calls lam itself
+	Quiet bool    // set by Overrule: the output of the submit command is not to be shown
+}
+
+// ErrOtherJob refuses a Resumption.
+var ErrOtherJob = errors.New("a job resumes with its own script, arguments and array index: name one job, and give only other options")
 
 // TaskContext is the job in which a command starts tasks.
 type TaskContext struct {
@@ -201,4 +264,10 @@ func FilterEnv(env []string, keep func(name string) bool) (kept []string) {
 		}
 	}
 	return kept
+}
+
+// IsComment reports whether a line of a script has no command.
+func IsComment(line string) bool {
+	line = strings.TrimSpace(line)
+	return line == "" || line[0] == '#'
 }

@@ -70,8 +70,8 @@ func describe(s Settings, getenv func(string) string, schedulers ...Scheduler) (
 // JobVariable names the job whose programs a new job goes on with, by its ID.
 const JobVariable = "LAM_BATCH_JOB"
 
-// inherit returns j as the heir of the job that the variable names.
-func inherit(j Job, getenv func(string) string) Job {
+// Inherit returns j as the heir of the job that the variable names.
+func Inherit(j Job, getenv func(string) string) Job {
 	if before := FileName(getenv(JobVariable)); before != "" && before != j.ID {
 		j.Heir, j.ID = j.ID, before
 	}
@@ -102,7 +102,7 @@ func (d *Described) Job(ctx context.Context) (Job, error) {
 	j := d.unidentifiedJob()
 	if j.Identity.Kind = KindOther; j.ID != "" && !j.Named { // else the next run may be a job that nobody records
 		for _, s := range d.schedulers {
-			if s.Identify(ctx, d.Client, &j) {
+			if s, ok := s.(Detector); ok && s.Identify(ctx, d.Client, &j) {
 				break
 			}
 		}
@@ -113,7 +113,7 @@ func (d *Described) Job(ctx context.Context) (Job, error) {
 func (d *Described) unidentifiedJob() Job {
 	j := Job{Run: d.RunName, Named: d.getenv(JobVariable) != ""}
 	if sid, err := unix.Getsid(0); err == nil { // the script's shell, if it lives
-		j.Outputs = outputsOf(sid)
+		j.Outputs = OutputsOf(sid)
 	}
 	for _, v := range JobVariables() {
 		id := d.getenv(v[0])
@@ -124,7 +124,7 @@ func (d *Described) unidentifiedJob() Job {
 		if task := d.getenv(v[1]); v[1] != "" && task != "" && task != "undefined" && task != "0" {
 			j.ID += "_" + FileName(task)
 		}
-		return inherit(j, d.getenv)
+		return Inherit(j, d.getenv)
 	}
 	j.Run += " " + strconv.Itoa(os.Getpid()) // every call is a run of its own
 	return j
@@ -138,8 +138,8 @@ func SignalNamed(name string) unix.Signal {
 	return unix.SignalNum("SIG" + strings.TrimPrefix(strings.ToUpper(name), "SIG"))
 }
 
-// outputsOf returns the files that process pid has as standard output and error.
-func outputsOf(pid int) (out []Output) {
+// OutputsOf returns the files that process pid has as standard output and error.
+func OutputsOf(pid int) (out []Output) {
 	for fd := 1; fd <= 2; fd++ {
 		if path := host.Target(pid, fd); path != "" { // else it has ended, or closed it
 			out = append(out, Output{path, host.OpenFlags(pid, fd)&unix.O_APPEND != 0})
@@ -167,7 +167,7 @@ func (d *Described) Outlook(ctx context.Context) (Outlook, error) {
 	if d.unidentifiedJob().ID == "" {
 		return o, nil // the command may come from a site's settings, which are for jobs
 	}
-	text, err := d.run(ctx, nil, "/bin/sh", "-c", d.Settings.TimeLeft)
+	text, err := d.Run(ctx, nil, "/bin/sh", "-c", d.Settings.TimeLeft)
 	if err != nil {
 		return o, err
 	}
@@ -194,7 +194,7 @@ func (d *Described) Requeue(ctx context.Context, _ bool) error {
 	if d.Settings.Requeue == "" {
 		return ErrNoRequeue
 	}
-	_, err := d.run(ctx, nil, "/bin/sh", "-c", d.Settings.Requeue)
+	_, err := d.Run(ctx, nil, "/bin/sh", "-c", d.Settings.Requeue)
 	return err
 }
 

@@ -27,7 +27,7 @@ func SizeOf(ctx context.Context, getenv func(string) string) Size {
 	}
 	s.Nodes = max(s.Nodes, len(strings.Fields(getenv("LSB_MCPU_HOSTS")))/2)
 	if s.Nodes == 0 && getenv("FLUX_URI") != "" { // a batch script has an instance of its own, and no variable with its size
-		size, _ := ask(ctx, nil, Locate("flux", getenv), "getattr", "size") // then it cannot start tasks either
+		size, _ := RunIn(ctx, "", nil, Locate("flux", getenv), "getattr", "size") // then it cannot start tasks either
 		s.Nodes = number(size)
 	}
 	if s.Nodes = max(s.Nodes, 1); s.Slots <= s.Nodes { // whole nodes

@@ -155,6 +155,16 @@ type Shape struct {
 	First string `json:"first"` // its name for the script's node
 }
 
+// Shaper is a System that can be asked for other nodes in the next run.
+type Shaper interface {
+	// Shape returns what this run has.
+	Shape() Shape
+	// KeepShape has Requeue ask for nodes that suit a program which began in first.
+	KeepShape(first Shape)
+	// RequestFeatures has a job that is requeued ask for a processor like that of its first node.
+	RequestFeatures(ctx context.Context)
+}
+
 // ErrRequeueDisabled says that the site does not let this job be requeued.
 var ErrRequeueDisabled = errors.New("this site does not requeue the job")
 

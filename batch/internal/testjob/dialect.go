@@ -18,31 +18,20 @@ type dialect struct {
 	directive  string // the name, a limit of ten minutes and the user's variables; the user's options override it
 	output     string // options that follow the user's
 	unsuitable string // options with which there is no single job that runs in its directory while lam doctor watches
+	launcher   string // the command that starts tasks, if lam has its own
+	attached   bool   // a short option is one letter, and may have its value attached
 	input      bool   // the script is the standard input of the submit command
 }
 
-// dialectOf returns the dialect of a scheduler; nil is Slurm, here and below.
+// dialectOf returns the dialect of a scheduler.
 func dialectOf(scheduler system.Scheduler) dialect {
 	const files = "-o " + selftest.OutputFile + " -e " + selftest.ErrorFile
-	if scheduler == nil {
-		return dialect{
-			directive: "#SBATCH --job-name=lam-doctor --time=10", output: files,
-			unsuitable: "-a --array -D --chdir -W --wait -Q --quiet --test-only",
-		}
-	}
 	return map[system.Kind]dialect{
+		system.KindSlurm:      {directive: "#SBATCH --job-name=lam-doctor --time=10", output: files, unsuitable: "-a --array -D --chdir -W --wait -Q --quiet --test-only --wrap", launcher: "srun", attached: true},
 		system.KindGridEngine: {directive: "#$ -N lam-doctor -l h_rt=600 -V -S /bin/sh", output: "-cwd " + files, unsuitable: "-t -wd -b -sync -verify"},
 		system.KindPBS:        {directive: "#PBS -N lam-doctor -l walltime=00:10:00 -V", output: files, unsuitable: "-J -t -I -z"},
 		system.KindLSF:        {directive: "#BSUB -J lam-doctor -W 10", output: files, unsuitable: "-K -I -Is -Ip -cwd -oo -eo", input: true},
 	}[scheduler.Traits().Kind]
-}
-
-// SubmitCommand returns the name of the command that submits a job.
-func SubmitCommand(scheduler system.Scheduler) string {
-	if scheduler == nil {
-		return "sbatch"
-	}
-	return scheduler.Traits().Submit
 }
 
 // FindScheduler returns the batch system whose submit command comes first in PATH. Within a directory Slurm comes
@@ -52,11 +41,7 @@ func SubmitCommand(scheduler system.Scheduler) string {
 func FindScheduler(getenv func(string) string) (system.Scheduler, error) {
 	for _, dir := range filepath.SplitList(getenv("PATH")) {
 		for _, name := range []string{"sbatch", "qsub", "bsub"} {
-			switch {
-			case system.LocateIn(name, dir) == name:
-			case name == "sbatch":
-				return nil, nil //nolint:nilnil // nil is Slurm
-			default:
+			if system.LocateIn(name, dir) != name {
 				return known.BySubmit(name, getenv), nil
 			}
 		}
@@ -68,8 +53,8 @@ func FindScheduler(getenv func(string) string) (system.Scheduler, error) {
 //
 // Expected errors: one for users.
 func CheckOptions(scheduler system.Scheduler, c script.Command) error {
-	if len(c.Script) > 0 || c.Wrap != nil {
-		return fmt.Errorf("lam doctor submits a script of its own: give only options of %s after --submit", SubmitCommand(scheduler))
+	if len(c.Script) > 0 {
+		return fmt.Errorf("lam doctor submits a script of its own: give only options of %s after --submit", scheduler.Traits().Submit)
 	}
 	if at := slices.Index(c.Options, "-o"); at >= 0 && slices.Contains(c.Options[at:min(at+2, len(c.Options))], "json") {
 		return errors.New("-o json is an option of lam doctor: give it before --submit")
@@ -77,17 +62,10 @@ func CheckOptions(scheduler system.Scheduler, c script.Command) error {
 	if slices.ContainsFunc(c.Options, func(word string) bool { return strings.HasPrefix(word, "--wait=") }) { // sbatch's takes no value
 		return errors.New("--wait is an option of lam doctor: give it before --submit")
 	}
-	names := c.Options
-	if scheduler != nil {
-		options, _ := system.SplitOptions(c.Options, scheduler.CountValues)
-		names = nil
-		for _, o := range options {
-			names = append(names, o[0])
-		}
-	}
-	for _, word := range names {
-		name, _, _ := strings.Cut(word, "=")
-		if scheduler == nil && !strings.HasPrefix(name, "--") { // a short option may have its value attached
+	options, _ := system.SplitOptions(c.Options, scheduler.CountValues)
+	for _, o := range options {
+		name, _, _ := strings.Cut(o[0], "=")
+		if dialectOf(scheduler).attached && !strings.HasPrefix(name, "--") {
 			name = name[:min(2, len(name))]
 		}
 		if slices.Contains(strings.Fields(dialectOf(scheduler).unsuitable), name) {

@@ -29,10 +29,8 @@ func TestFindScheduler(t *testing.T) {
 			}
 		}
 		var got system.Kind
-		if scheduler, err := FindScheduler(func(string) string { return top + "/a:" + top + "/b" }); scheduler != nil {
+		if scheduler, err := FindScheduler(func(string) string { return top + "/a:" + top + "/b" }); err == nil {
 			got = scheduler.Traits().Kind
-		} else if err == nil {
-			got = system.KindSlurm
 		}
 		if got != want {
 			t.Errorf("%s: %q, want %q", commands, got, want)
@@ -61,7 +59,7 @@ func TestCheckOptions(t *testing.T) {
 			t.Errorf("%s %s: %v, want a refusal of %q", c.kind, c.options, err, c.refused)
 		}
 	}
-	if CheckOptions(nil, script.Command{Script: []string{"job.sh"}}) == nil {
+	if CheckOptions(known.ByKind(system.KindSlurm), script.Command{Script: []string{"job.sh"}}) == nil {
 		t.Error("a script is accepted")
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/system/known"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 	"github.com/lampause/lampause/cli/selftest"
 	"github.com/lampause/lampause/internal/api/control"
 	"github.com/lampause/lampause/internal/base/cost"
@@ -50,7 +51,7 @@ func (j *plainJob) addReason(ctx context.Context, id system.Identity, s selftest
 		return s
 	}
 	s.Why = ""
-	client := known.NewClient(j.getenv)
+	client := slurm.ClientOf(known.NewClient(j.getenv))
 	if client.DefaultCluster(ctx) != id.Cluster { // here, its number may be that of another job
 		return s
 	}

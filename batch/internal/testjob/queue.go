@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/catalog"
-	"github.com/lampause/lampause/batch/internal/script"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/batch/internal/system/known"
 	"github.com/lampause/lampause/cli/selftest"
@@ -29,12 +28,12 @@ const mostRuns = "--lam-max-runs=3"
 
 // Config is the command line after --submit.
 type Config struct {
-	Scheduler system.Scheduler // nil for Slurm
-	Options   []string         // of its submit command
-	Own       []string         // of lam
-	Dir       string           // the value of --lam-dir, given or preset
-	Spares    int              // likewise of --lam-spares; negative if there is none
-	Lam       string           // path of lam
+	Scheduler system.Scheduler
+	Options   []string // of its submit command
+	Own       []string // of lam
+	Dir       string   // the value of --lam-dir, given or preset
+	Spares    int      // likewise of --lam-spares; negative if there is none
+	Lam       string   // path of lam
 	Getenv    func(string) string
 }
 
@@ -50,18 +49,15 @@ func NewQueue(c Config) *Queue { return &Queue{config: c, dialect: dialectOf(c.S
 // Describe implements selftest.Queue.
 func (q *Queue) Describe() selftest.Request {
 	c := q.config
-	r := selftest.Request{
-		Submit: SubmitCommand(c.Scheduler), Options: c.Options, Own: c.Own, Directive: q.dialect.directive, Dir: c.Dir, Spares: c.Spares,
+	return selftest.Request{
+		Submit: c.Scheduler.Traits().Submit, Options: c.Options, Own: c.Own, Directive: q.dialect.directive, Dir: c.Dir, Spares: c.Spares,
+		Launcher: q.dialect.launcher,
 	}
-	if c.Scheduler == nil {
-		r.Launcher = "srun"
-	}
-	return r
 }
 
 // SubmitPlain implements selftest.Queue.
 func (q *Queue) SubmitPlain(ctx context.Context, dir string) (selftest.Job, error) {
-	a, err := q.submit(ctx, dir, nil, SubmitCommand(q.config.Scheduler))
+	a, err := q.submit(ctx, dir, nil, q.config.Scheduler.Traits().Submit)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +74,7 @@ func (q *Queue) SubmitProtected(ctx context.Context, dir, store string, spares i
 		}
 		return q.config.Getenv(key)
 	}
-	argv := slices.Concat([]string{q.config.Lam, SubmitCommand(q.config.Scheduler)}, q.config.Own,
+	argv := slices.Concat([]string{q.config.Lam, q.config.Scheduler.Traits().Submit}, q.config.Own,
 		[]string{"--lam-dir=" + j.ledgers, "--lam-spares=" + strconv.Itoa(spares), "--lam-quiet", mostRuns})
 	a, err := q.submit(ctx, dir, []string{index.Variable(), system.JobVariable + "="}, argv...)
 	if err != nil {
@@ -89,7 +85,7 @@ func (q *Queue) SubmitProtected(ctx context.Context, dir, store string, spares i
 }
 
 // submit submits the script in dir by a command, with more variables.
-func (q *Queue) submit(ctx context.Context, dir string, env []string, command ...string) (a script.Accepted, _ error) {
+func (q *Queue) submit(ctx context.Context, dir string, env []string, command ...string) (a system.Accepted, _ error) {
 	if ctx.Err() != nil {
 		return a, context.Cause(ctx)
 	}
@@ -109,7 +105,7 @@ func (q *Queue) submit(ctx context.Context, dir string, env []string, command ..
 	cmd.Dir, cmd.Stdin, cmd.Stderr, cmd.WaitDelay = dir, text, &complaints, time.Second
 	cmd.Env = append(cmd.Environ(), env...)
 	out, err := cmd.Output()
-	if a = script.FindAccepted(ctx, q.config.Scheduler, known.NewClient(q.config.Getenv), string(out), ""); a.Number != "" {
+	if a = q.config.Scheduler.Accepted(ctx, known.NewClient(q.config.Getenv), string(out), ""); a.Number != "" {
 		return a, nil
 	}
 	if err == nil {

@@ -171,6 +171,7 @@ func (j *Recorder) onOpen(fd int, keep func(e *Epoch, s *spot) error) error {
 	return err
 }
 
+// ErrLeaseExpired says that this node has stalled for so long that others went on without it.
 var ErrLeaseExpired = errors.New("a node stalled while it was saving the file, and its lease expired")
 
 func (v *Volume) onOpen(fd int, classify func(*spot) error, keep func(e *Epoch, s *spot) error) (err error) {

@@ -45,6 +45,7 @@ type Config struct {
 
 const defaultLargest = 1 << 30
 
+// Filled returns c with its defaults.
 func (c Config) Filled() Config {
 	c.Largest, c.Block = cmp.Or(c.Largest, defaultLargest), cmp.Or(c.Block, 64<<10)
 	return c
@@ -58,6 +59,7 @@ func (c Config) Places() (all []string) {
 	return all
 }
 
+// HomeCaches are the caches in a home directory.
 var HomeCaches = []string{".cache", ".ccache", ".nv"}
 
 // Caches returns those of Exempt that Scope adds for a home directory.
@@ -67,4 +69,5 @@ func (c Config) Caches() []string {
 	})
 }
 
+// Writable reports whether we can create files in a directory.
 func Writable(dir string) bool { return unix.Access(dir, unix.W_OK|unix.X_OK) == nil }

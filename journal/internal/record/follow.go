@@ -38,8 +38,10 @@ type FollowedTree struct {
 	boot        string // of the machine, if the tree is on its own disk
 }
 
+// String returns the target of its Link.
 func (t FollowedTree) String() string { return fmt.Sprintf("%q %q %q", t.Root, t.Place, t.boot) }
 
+// Link returns the name of the link that lists the tree beside the epochs.
 func (t FollowedTree) Link() string { return followedPrefix + vfs.Digest(t.Root+"\x00"+t.boot) }
 
 // treesIn lists the trees that a place knows.

@@ -88,6 +88,7 @@ func LogMoves(place string, since job.Epoch) (moves []logMove) {
 	return moves
 }
 
+// LogEntry returns the name of an entry of one kind for the log at path.
 func LogEntry(kind, path string) string { return kind + string(vfs.HandleID([]byte(path))) }
 
 // noteHeldLog records that the job can write to a file, if that is a Log. The caller holds Recorder.mu.
@@ -108,10 +109,12 @@ func noteHeldLog(j *Recorder, name string) {
 	})
 }
 
+// LengthEntry returns the name of the entry with the length of a log at an epoch.
 func LengthEntry(path string, e job.Epoch) string {
 	return fmt.Sprint(LogEntry(LogLength, path), "@", int64(e))
 }
 
+// LengthText returns the target of that entry, for the present length.
 func LengthText(path string) string {
 	var st unix.Stat_t
 	if fd, err := unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0); err == nil { // that asks a file server

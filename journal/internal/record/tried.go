@@ -21,6 +21,7 @@ const TriedName = ".lampause.tried"
 // TriedFormat is the version of that file.
 const TriedFormat statefile.Format = 1
 
+// SaysTried reports whether a directory has the record for a kind of file system.
 func SaysTried(dir, kind string) bool {
 	text, err := statefile.Read(filepath.Join(dir, TriedName), statefile.Small)
 	return err == nil && strings.HasPrefix(string(text), kind+" ")

@@ -50,6 +50,7 @@ type Volume struct {
 	Claim string      // link name of the last Back's claim, until Flush; guarded by Recorder.mu
 }
 
+// NewVolume returns the volume of a mount, without a place.
 func (j *Recorder) NewVolume(mount int) *Volume {
 	v := &Volume{Store: store.NewVolume(&j.Env, mount), writes: &j.writes, writers: j.writers}
 	v.Late.v = v
@@ -57,6 +58,7 @@ func (j *Recorder) NewVolume(mount int) *Volume {
 	return v
 }
 
+// AddVolume adds a volume that has its place.
 func (j *Recorder) AddVolume(v *Volume) {
 	if len(j.Volumes) == 0 {
 		j.writes.first = v.Store
@@ -144,6 +146,7 @@ func (v *Volume) start(ctx context.Context, n job.Epoch) error {
 	return v.Store.Retire()
 }
 
+// ErrLate refuses to begin an epoch.
 var ErrLate = errors.New("a later epoch has begun")
 
 // Drop removes the journals of some epochs.

@@ -25,7 +25,7 @@ import (
 // alone is a pod in which nothing was left behind. Nothing is started in it.
 type alone struct{ Processes }
 
-func (alone) InitPID() int { return 0 }
+func (alone) InitPID() int { return os.Getpid() }
 
 func (alone) Strays() ([]int, error) { return nil, nil }
 

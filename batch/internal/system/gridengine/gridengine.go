@@ -23,7 +23,7 @@ type Scheduler struct{}
 // Traits implements system.Scheduler. qrsh is a link to qsh.
 func (Scheduler) Traits() system.Traits {
 	return system.Traits{
-		Kind: system.KindGridEngine, Submit: "qsub", Cancel: "qdel", Lists: "-l -v -ac", Sign: "qconf",
+		Kind: system.KindGridEngine, Submit: "qsub", Informs: "--version -help", Help: "--help", Lists: "-l -v -ac", Sign: "qconf",
 		NumberVariable: "JOB_ID", Starters: []string{"qrsh"},
 		Clients: strings.Fields("qsub qstat qselect qdel qalter qhold qrls qresub qmod qconf qhost qquota qacct qsh"),
 	}
@@ -53,7 +53,7 @@ func findServer(c *system.Client) system.Identity {
 	return id
 }
 
-// Identify implements system.Scheduler.
+// Identify implements system.Detector.
 func (Scheduler) Identify(_ context.Context, c *system.Client, j *system.Job) bool {
 	spool := c.Getenv("SGE_JOB_SPOOL_DIR")
 	if spool == "" || c.Getenv("JOB_ID") == "" {
@@ -118,4 +118,10 @@ func (Scheduler) JobVariables(ctx context.Context, c *system.Client, user string
 		}
 	}
 	return named, err
+}
+
+// Cancel implements system.Scheduler.
+func (s Scheduler) Cancel(ctx context.Context, c *system.Client, id system.Identity) error {
+	_, err := c.Run(ctx, nil, system.LocateIn("qdel", s.SearchPath(c)), id.Number)
+	return err
 }

@@ -64,7 +64,7 @@ func (r *run) View(hosts []system.Host) system.View {
 	}
 }
 
-// PlanTasks implements system.Scheduler.
+// PlanTasks implements system.Detector.
 func (s Scheduler) PlanTasks(argv []string, job system.TaskContext) (*system.Tasks, error) {
 	options, operands := system.SplitOptions(argv[1:], s.CountValues)
 	has := func(name string) bool {

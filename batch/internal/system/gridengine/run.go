@@ -37,7 +37,7 @@ type run struct {
 	limit   time.Duration // 0 until it is known; it cannot change during a run
 }
 
-// Detect implements system.Scheduler.
+// Detect implements system.Detector.
 func (Scheduler) Detect(ctx context.Context, d *system.Described) system.Run {
 	spool := d.Getenv("SGE_JOB_SPOOL_DIR")
 	config := system.ReadAssignments(filepath.Join(spool, "config"))
@@ -60,7 +60,7 @@ func (Scheduler) Detect(ctx context.Context, d *system.Described) system.Run {
 }
 
 // Scheduler implements system.Run.
-func (*run) Scheduler() system.Scheduler { return Scheduler{} }
+func (*run) Scheduler() system.Detector { return Scheduler{} }
 
 // ScriptPath implements system.Run.
 func (r *run) ScriptPath() string {

@@ -75,14 +75,14 @@ func (Scheduler) Submit(s system.Submission, start string) system.SubmitCall {
 var acceptedLine = regexp.MustCompile(`(?m)^(?:Your job(?:-array)? )?(\d+)(?:\.\d+-\d+:\d+)?(?: \(.*)?\n`)
 
 // Accepted implements system.Scheduler.
-func (Scheduler) Accepted(_ context.Context, c *system.Client, output, task string) (string, system.Identity) {
+func (Scheduler) Accepted(_ context.Context, c *system.Client, output, task string) system.Accepted {
 	m := acceptedLine.FindStringSubmatch(output)
 	if m == nil {
-		return "", system.Identity{}
+		return system.Accepted{}
 	}
 	id := findServer(c)
 	id.Number = m[1]
-	return system.JobID(m[1] + "_" + task), id
+	return system.NewAccepted(system.JobID(m[1]+"_"+task), id)
 }
 
 // onceOptions hold for one submission only, and pinnedOptions are set from the run.

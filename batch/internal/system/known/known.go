@@ -10,11 +10,12 @@ import (
 	"github.com/lampause/lampause/batch/internal/system/gridengine"
 	"github.com/lampause/lampause/batch/internal/system/lsf"
 	"github.com/lampause/lampause/batch/internal/system/pbs"
+	"github.com/lampause/lampause/batch/internal/system/slurm"
 )
 
-// Schedulers returns them, in the order in which they are tried.
+// Schedulers returns them, in the order in which they are tried. Each result serves one system.Client.
 func Schedulers() []system.Scheduler {
-	return []system.Scheduler{gridengine.Scheduler{}, pbs.Scheduler{}, lsf.Scheduler{}}
+	return []system.Scheduler{&slurm.Scheduler{}, gridengine.Scheduler{}, pbs.Scheduler{}, lsf.Scheduler{}}
 }
 
 // ByKind returns one of Schedulers, or nil.
@@ -45,12 +46,12 @@ func NewClient(getenv func(string) string) *system.Client {
 	return system.NewClient(getenv, Schedulers()...)
 }
 
-// Detect returns the job that this process belongs to, also under Slurm.
+// Detect returns the job that this process belongs to. Slurm can be asked, and so needs no Settings.
 //
 // Expected errors: those of system.Detect.
 func Detect(ctx context.Context, s system.Settings, getenv func(string) string) (system.System, error) {
-	if slurm, ok := system.NewSlurm(getenv, Schedulers()...); ok {
-		return slurm, nil
+	if job, ok := slurm.Detect(getenv, Schedulers()...); ok {
+		return job, nil
 	}
 	return system.Detect(ctx, s, getenv, Schedulers()...)
 }

@@ -64,7 +64,7 @@ func (*run) View(hosts []system.Host) system.View {
 	}
 }
 
-// PlanTasks implements system.Scheduler. Source: blaunch and lsrun in the command reference of LSF 10.1.
+// PlanTasks implements system.Detector. Source: blaunch and lsrun in the command reference of LSF 10.1.
 func (Scheduler) PlanTasks(argv []string, job system.TaskContext) (*system.Tasks, error) {
 	options, command := system.SplitOptions(argv[1:], func(args []string) int {
 		if system.HasWord("-m -R -u -z", args[0]) {

@@ -19,7 +19,7 @@ type Scheduler struct{}
 // Traits implements system.Scheduler.
 func (Scheduler) Traits() system.Traits {
 	return system.Traits{
-		Kind: system.KindLSF, Submit: "bsub", Cancel: "bkill", Lists: "-f", Sign: "bjobs",
+		Kind: system.KindLSF, Submit: "bsub", Informs: "--version -help", Help: "--help -h", Lists: "-f", Sign: "bjobs",
 		NumberVariable: "LSB_JOBID", Starters: []string{"blaunch", "lsrun"},
 		Clients: strings.Fields("bsub bjobs bkill bmod bstop bresume brequeue bswitch btop bbot bpeek bhist bhosts bqueues busers bwait lsid lshosts lsload"),
 	}
@@ -61,7 +61,7 @@ func taskOf(c *system.Client) string { return strings.TrimLeft(c.Getenv("LSB_JOB
 // jobFile matches the name of LSB_JOBFILENAME, which begins with the time of submission and the job's number.
 var jobFile = regexp.MustCompile(`^(\d{9,})\.\d+`)
 
-// Identify implements system.Scheduler.
+// Identify implements system.Detector.
 func (Scheduler) Identify(ctx context.Context, c *system.Client, j *system.Job) bool {
 	m := jobFile.FindStringSubmatch(filepath.Base(c.Getenv("LSB_JOBFILENAME")))
 	if m == nil {
@@ -119,4 +119,10 @@ func isForgotten(err error) bool {
 // JobVariables implements system.Scheduler. bjobs does not show variables.
 func (Scheduler) JobVariables(context.Context, *system.Client, string) (map[system.Identity]string, error) {
 	return map[system.Identity]string{}, nil
+}
+
+// Cancel implements system.Scheduler.
+func (s Scheduler) Cancel(ctx context.Context, c *system.Client, id system.Identity) error {
+	_, err := c.Run(ctx, nil, system.LocateIn("bkill", s.SearchPath(c)), id.Number)
+	return err
 }

@@ -29,7 +29,7 @@ type run struct {
 	once    system.Once
 }
 
-// Detect implements system.Scheduler. The shell that runs the job file starts a script as FILE.shell.
+// Detect implements system.Detector. The shell that runs the job file starts a script as FILE.shell.
 func (Scheduler) Detect(_ context.Context, d *system.Described) system.Run {
 	r := &run{file: d.Getenv("LSB_JOBFILENAME"), killed: make(chan os.Signal, 1)}
 	leader := 0
@@ -53,7 +53,7 @@ func (Scheduler) Detect(_ context.Context, d *system.Described) system.Run {
 }
 
 // Scheduler implements system.Run.
-func (*run) Scheduler() system.Scheduler { return Scheduler{} }
+func (*run) Scheduler() system.Detector { return Scheduler{} }
 
 // ScriptPath implements system.Run.
 func (r *run) ScriptPath() string {

@@ -92,11 +92,11 @@ func (Scheduler) Submit(s system.Submission, _ string) system.SubmitCall {
 var acceptedLine = regexp.MustCompile(`(?m)^Job <(\d+)> is submitted`)
 
 // Accepted implements system.Scheduler.
-func (Scheduler) Accepted(ctx context.Context, c *system.Client, output, task string) (string, system.Identity) {
+func (Scheduler) Accepted(ctx context.Context, c *system.Client, output, task string) system.Accepted {
 	if m := acceptedLine.FindStringSubmatch(output); m != nil {
-		return system.JobID(m[1] + "_" + task), identify(ctx, c, m[1], task)
+		return system.NewAccepted(system.JobID(m[1]+"_"+task), identify(ctx, c, m[1], task))
 	}
-	return "", system.Identity{}
+	return system.Accepted{}
 }
 
 // onceOptions hold for one submission only, and pinnedOptions are set from the run.

@@ -48,7 +48,7 @@ func (*run) View(hosts []system.Host) system.View {
 	return system.View{Files: map[string]string{"PBS_NODEFILE": system.Lines(slots)}, Unset: []string{"PBS_MOMPORT", "PBS_JOBCOOKIE"}, Slots: slots}
 }
 
-// PlanTasks implements system.Scheduler. Tasks get no shell, and begin as the script did.
+// PlanTasks implements system.Detector. Tasks get no shell, and begin as the script did.
 func (Scheduler) PlanTasks(argv []string, job system.TaskContext) (*system.Tasks, error) {
 	tasks := &system.Tasks{Dir: cmp.Or(job.Getenv("PBS_JOBDIR"), job.Getenv("HOME"))}
 	hosts := system.HostsOf(job.Slots)

@@ -25,7 +25,7 @@ type Scheduler struct{}
 // Traits implements system.Scheduler.
 func (Scheduler) Traits() system.Traits {
 	return system.Traits{
-		Kind: system.KindPBS, Submit: "qsub", Cancel: "qdel", Lists: "-l -v -W", Sign: "pbsnodes",
+		Kind: system.KindPBS, Submit: "qsub", Informs: "--version -help", Help: "--help", Lists: "-l -v -W", Sign: "pbsnodes",
 		NumberVariable: "PBS_JOBID", Starters: []string{"pbsdsh", "pbs_tmrsh"},
 		Clients: strings.Fields("qsub qstat qselect qdel qalter qhold qrls qsig qmsg qmove qorder qrerun qmgr pbsnodes pbs_rstat"),
 	}
@@ -75,7 +75,7 @@ func isForgotten(err error) bool { return err != nil && goneMessage.MatchString(
 
 func isSubjob(id string) bool { return strings.Contains(id, "[") }
 
-// Identify implements system.Scheduler.
+// Identify implements system.Detector.
 func (Scheduler) Identify(ctx context.Context, c *system.Client, j *system.Job) bool {
 	number := c.Getenv("PBS_JOBID")
 	if number == "" || c.Getenv("PBS_ENVIRONMENT") != "PBS_BATCH" {
@@ -120,4 +120,10 @@ func (Scheduler) JobVariables(ctx context.Context, c *system.Client, user string
 		}
 	}
 	return named, err
+}
+
+// Cancel implements system.Scheduler.
+func (s Scheduler) Cancel(ctx context.Context, c *system.Client, id system.Identity) error {
+	_, err := c.Run(ctx, nil, system.LocateIn("qdel", s.SearchPath(c)), id.Number)
+	return err
 }

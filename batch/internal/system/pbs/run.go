@@ -37,7 +37,7 @@ type run struct {
 	warned  []string   // dependent jobs that the user has been told of
 }
 
-// Detect implements system.Scheduler.
+// Detect implements system.Detector.
 func (Scheduler) Detect(_ context.Context, d *system.Described) system.Run {
 	leader := system.SessionLeader()
 	if d.Getenv("PBS_ENVIRONMENT") != "PBS_BATCH" || d.Getenv("PBS_JOBID") == "" || leader == 0 {
@@ -64,7 +64,7 @@ func findStrays(leader int) (strays []int) {
 }
 
 // Scheduler implements system.Run.
-func (*run) Scheduler() system.Scheduler { return Scheduler{} }
+func (*run) Scheduler() system.Detector { return Scheduler{} }
 
 // ScriptPath implements system.Run.
 func (r *run) ScriptPath() string {

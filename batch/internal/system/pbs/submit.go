@@ -54,9 +54,9 @@ func (Scheduler) Submit(s system.Submission, _ string) system.SubmitCall {
 var acceptedLine = regexp.MustCompile(`(?m)^(\d+(?:\[\])?\.\S+)\n`)
 
 // Accepted implements system.Scheduler.
-func (Scheduler) Accepted(_ context.Context, _ *system.Client, output, _ string) (string, system.Identity) {
+func (Scheduler) Accepted(_ context.Context, _ *system.Client, output, _ string) system.Accepted {
 	if m := acceptedLine.FindStringSubmatch(output); m != nil {
-		return system.JobID(m[1]), system.PBSIdentity(m[1])
+		return system.NewAccepted(system.JobID(m[1]), system.PBSIdentity(m[1]))
 	}
-	return "", system.Identity{}
+	return system.Accepted{}
 }

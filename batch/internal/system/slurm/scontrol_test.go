@@ -1,4 +1,4 @@
-package system
+package slurm
 
 import (
 	"context"
@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lampause/lampause/batch/internal/system"
 )
 
 // shown is the layout of scontrol show job; TEXT stands wherever users choose the words.
@@ -37,7 +39,7 @@ func TestUsersTextStaysText(t *testing.T) {
 	} {
 		line, _, _ := strings.Cut(text, "\n")
 		r := jobRecord(strings.NewReplacer("TEXT", text, "LINE", line).Replace(shown), text)
-		if o, err := slurmOutlook(r, 0); err != nil || o != (Outlook{Left: 40 * time.Second}) {
+		if o, err := slurmOutlook(r, 0); err != nil || o != (system.Outlook{Left: 40 * time.Second}) {
 			t.Errorf("%q: %+v, %v", text, o, err)
 		}
 		if r["NodeList"] != "n1" || r["StdOut"] != "/home/"+line || r["StdErr"] != "/home/"+line+".err" {
@@ -68,12 +70,12 @@ func TestEarlyStartSkipsNoProlog(t *testing.T) {
 		{"Prolog[0] = /etc/p\nPrologFlags = (null)", "1-4", false},
 	} {
 		early := false
-		s := &Slurm{Client: &Client{getenv: func(string) string { return "" }, run: func(_ context.Context, _ []string, _ string, args ...string) (string, error) {
+		s := fakeJob(func(string) string { return "" }, func(_ context.Context, _ string, _ []string, _ string, args ...string) (string, error) {
 			if early = early || args[0] == "update"; args[1] == "config" {
 				return c.config, nil
 			}
 			return "JobState=RUNNING EndTime=Unknown NumNodes=" + c.nodes, nil
-		}}}
+		})
 
 		if err := s.Requeue(t.Context(), false); err != nil || early != c.early {
 			t.Errorf("%+v: early start: %v, %v", c, early, err)
@@ -83,8 +85,8 @@ func TestEarlyStartSkipsNoProlog(t *testing.T) {
 
 func TestNoWaitForMissingScontrol(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	s, _ := NewSlurm(os.Getenv)
-	if _, err := AwaitJob(t.Context(), s, func(text string) { t.Fatal(text) }); !errors.Is(err, exec.ErrNotFound) {
+	s, _ := Detect(os.Getenv)
+	if _, err := system.AwaitJob(t.Context(), s, func(text string) { t.Fatal(text) }); !errors.Is(err, exec.ErrNotFound) {
 		t.Errorf("got %v", err)
 	}
 }

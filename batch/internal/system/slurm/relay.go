@@ -1,4 +1,4 @@
-package system
+package slurm
 
 import (
 	"bufio"
@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/base/wait"
 )
 
@@ -24,16 +25,16 @@ while got=; read x || [ "$got" ]; do :; done`
 // RelayStepSignals keeps an idle step in the job, and sends its signals to signals until ctx ends. Slurm
 // knows nothing of a protected script's steps, but only steps get the signals of scancel --signal and the
 // notice that the grace time of a preemption has begun.
-func (s *Slurm) RelayStepSignals(ctx context.Context, signals chan<- os.Signal) {
+func (s *Job) RelayStepSignals(ctx context.Context, signals chan<- os.Signal) {
 	pause := time.Second // a short script ends without a step
 	for wait.Sleep(ctx, pause) && s.runRelay(ctx, signals) == nil {
 		pause = time.Minute // after SIGTERM the run usually ends
 	}
 }
 
-func (s *Slurm) runRelay(ctx context.Context, signals chan<- os.Signal) error {
-	cmd := exec.CommandContext(ctx, Locate("srun", s.getenv), "--job-name=lam", "--overlap", "--nodes=1", "--ntasks=1", "--mem=0",
-		"--no-kill", "--cpu-bind=none", "--mpi=none", "--nodelist="+s.getenv("SLURMD_NODENAME"), "/bin/sh", "-c", relayTask)
+func (s *Job) runRelay(ctx context.Context, signals chan<- os.Signal) error {
+	cmd := exec.CommandContext(ctx, system.Locate("srun", s.Getenv), "--job-name=lam", "--overlap", "--nodes=1", "--ntasks=1", "--mem=0",
+		"--no-kill", "--cpu-bind=none", "--mpi=none", "--nodelist="+s.Getenv("SLURMD_NODENAME"), "/bin/sh", "-c", relayTask)
 	cmd.Env = slices.DeleteFunc(s.clientEnv(), func(v string) bool { // they hold options for the user's steps
 		key, _, _ := strings.Cut(v, "=")
 		return (strings.HasPrefix(key, "SLURM_") || strings.HasPrefix(key, "SRUN_")) &&
@@ -48,24 +49,15 @@ func (s *Slurm) runRelay(ctx context.Context, signals chan<- os.Signal) error {
 	if err != nil {
 		return err
 	}
-	cmd.Cancel, cmd.WaitDelay = in.Close, TryAgain
+	cmd.Cancel, cmd.WaitDelay = in.Close, system.TryAgain
 	if err := cmd.Start(); err != nil {
 		return err
 	}
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		select {
-		case signals <- ForSteps(unix.SignalNum("SIG" + lines.Text())): // 0 for what a site's prolog prints
+		case signals <- system.ForSteps(unix.SignalNum("SIG" + lines.Text())): // 0 for what a site's prolog prints
 		case <-ctx.Done():
 		}
 	}
 	return cmd.Wait()
 }
-
-// ForSteps is a signal that was sent to the steps of a job, and not to its script.
-type ForSteps unix.Signal
-
-// Signal implements os.Signal.
-func (ForSteps) Signal() {}
-
-// String implements os.Signal.
-func (s ForSteps) String() string { return unix.Signal(s).String() }

@@ -1,4 +1,4 @@
-package system
+package slurm
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/test/formattest"
 )
 
@@ -26,20 +27,20 @@ func TestNextRunKeepsTheShape(t *testing.T) {
 		{2, "3", mixed, "[gpu*1&cpu*1]", "NumNodes=2-2"},
 	} {
 		var updates []string
-		s, _ := NewSlurm(func(key string) string {
+		s, _ := Detect(func(key string) string {
 			return map[string]string{"SLURM_JOB_ID": "7", "SLURM_JOB_NUM_NODES": c.now, "SLURMD_NODENAME": "n2"}[key]
 		})
 		nodes := ""
 		for i, features := range strings.Fields(c.features) {
 			nodes += fmt.Sprintf("NodeName=n%d Arch=x86_64\n   ActiveFeatures=%s\n\n", i+1, features)
 		}
-		s.run = func(_ context.Context, _ []string, _ string, args ...string) (string, error) {
+		s.Ask = func(_ context.Context, _ string, _ []string, _ string, args ...string) (string, error) {
 			if args[0] == "update" {
 				updates = append(updates, args[2])
 			}
 			return map[string]string{"node": nodes, "job": "JobId=7\n   Features=" + c.constraint + " DelayBoot=0\n"}[args[1]], nil
 		}
-		s.KeepShape(Shape{Nodes: c.first, First: "n1"})
+		s.KeepShape(system.Shape{Nodes: c.first, First: "n1"})
 		s.requestNodeCount(t.Context())
 		if s.RequestFeatures(t.Context()); strings.Join(updates, " ") != c.want {
 			t.Errorf("%+v: %v", c, updates)
@@ -51,7 +52,7 @@ func TestNextRunKeepsTheShape(t *testing.T) {
 func TestUpdateOutlastsSignals(t *testing.T) {
 	bin := t.TempDir()
 	formattest.Must(t, os.WriteFile(bin+"/scontrol", []byte("#!/bin/sh\nmkdir "+bin+"/once && kill $$\necho \"$3\" >"+bin+"/called\n"), 0o755))
-	s, _ := NewSlurm(func(name string) string { return map[string]string{"PATH": bin}[name] })
+	s, _ := Detect(func(name string) string { return map[string]string{"PATH": bin}[name] })
 	err := s.update(t.Context(), "StartTime=now")
 	if called, _ := os.ReadFile(bin + "/called"); err != nil || string(called) != "StartTime=now\n" {
 		t.Errorf("%q, %v", called, err)
@@ -59,10 +60,10 @@ func TestUpdateOutlastsSignals(t *testing.T) {
 }
 
 func TestLogNamedAfterItsJob(t *testing.T) {
-	s, _ := NewSlurm(func(key string) string {
+	s, _ := Detect(func(key string) string {
 		return map[string]string{"SLURM_JOB_ID": "45", "SLURM_ARRAY_JOB_ID": "41", "SLURM_ARRAY_TASK_ID": "3"}[key]
 	})
-	s.run = func(context.Context, []string, string, ...string) (string, error) { return "", nil }
+	s.Ask = func(context.Context, string, []string, string, ...string) (string, error) { return "", nil }
 	j, err := s.Job(t.Context())
 	formattest.Must(t, err)
 	for name, want := range map[string]bool{
@@ -80,8 +81,8 @@ func TestScontrolLeavesNoFiles(t *testing.T) {
 	if err := os.WriteFile(bin+"/scontrol", []byte("#!/bin/sh\ntouch slurm_job_7_resize.sh\necho \"$@\" >"+bin+"/called\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	s, _ := NewSlurm(func(name string) string { return map[string]string{"PATH": bin}[name] })
-	s.KeepShape(Shape{Nodes: 1})
+	s, _ := Detect(func(name string) string { return map[string]string{"PATH": bin}[name] })
+	s.KeepShape(system.Shape{Nodes: 1})
 	s.requestNodeCount(t.Context())
 	called, _ := os.ReadFile(bin + "/called")
 	if left, err := os.ReadDir(work); err != nil || len(left) > 0 || !strings.Contains(string(called), "NumNodes=1-1") {

@@ -1,14 +1,14 @@
-package system
+package slurm
 
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lampause/lampause/batch/internal/system"
 )
 
 // TestSlurmOutlook reads records of scontrol as they were seen.
@@ -17,15 +17,15 @@ func TestSlurmOutlook(t *testing.T) {
 	for _, c := range []struct {
 		name, record string
 		restarts     int
-		want         Outlook
+		want         system.Outlook
 	}{
-		{"in the middle", running, 0, Outlook{Left: 40 * time.Second}},
-		{"without a limit", strings.Replace(running, "2026-12-17T20:28:15", "Unknown", 1), 0, Outlook{Left: Unlimited}},
-		{"preempted, and requeued by Slurm", "JobState=COMPLETING Restarts=1 RunTime=00:00:00 TimeLimit=00:01:00 EndTime=Unknown", 0, Outlook{Fate: Returning}},
-		{"second run, cancelled", "JobState=COMPLETING Reason=None Restarts=1 ExitCode=0:15 RunTime=00:00:04 TimeLimit=UNLIMITED PreemptTime=None", 1, Outlook{Fate: Cancelled}},
-		{"preempted, and not requeued", "JobState=COMPLETING Restarts=0 ExitCode=0:15 RunTime=00:00:04 TimeLimit=UNLIMITED PreemptTime=2026-12-17T20:26:23", 0, Outlook{Fate: Ending}},
-		{"preempted, with a time of grace", strings.Replace(running, "PreemptTime=None", "PreemptTime=2026-12-17T20:27:34", 1), 0, Outlook{Fate: Ending, Left: 40 * time.Second}},
-		{"out of time", "JobState=COMPLETING Reason=TimeLimit ExitCode=0:0 Restarts=0 TimeLimit=00:01:00 PreemptTime=None", 0, Outlook{Fate: Ending}},
+		{"in the middle", running, 0, system.Outlook{Left: 40 * time.Second}},
+		{"without a limit", strings.Replace(running, "2026-12-17T20:28:15", "Unknown", 1), 0, system.Outlook{Left: system.Unlimited}},
+		{"preempted, and requeued by Slurm", "JobState=COMPLETING Restarts=1 RunTime=00:00:00 TimeLimit=00:01:00 EndTime=Unknown", 0, system.Outlook{Fate: system.Returning}},
+		{"second run, cancelled", "JobState=COMPLETING Reason=None Restarts=1 ExitCode=0:15 RunTime=00:00:04 TimeLimit=UNLIMITED PreemptTime=None", 1, system.Outlook{Fate: system.Cancelled}},
+		{"preempted, and not requeued", "JobState=COMPLETING Restarts=0 ExitCode=0:15 RunTime=00:00:04 TimeLimit=UNLIMITED PreemptTime=2026-12-17T20:26:23", 0, system.Outlook{Fate: system.Ending}},
+		{"preempted, with a time of grace", strings.Replace(running, "PreemptTime=None", "PreemptTime=2026-12-17T20:27:34", 1), 0, system.Outlook{Fate: system.Ending, Left: 40 * time.Second}},
+		{"out of time", "JobState=COMPLETING Reason=TimeLimit ExitCode=0:0 Restarts=0 TimeLimit=00:01:00 PreemptTime=None", 0, system.Outlook{Fate: system.Ending}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if got, err := slurmOutlook(fields(c.record), c.restarts); err != nil || got != c.want {
@@ -44,20 +44,20 @@ func TestSlurmOutlook(t *testing.T) {
 // one that was preempted, but it ends early.
 func TestCancelledInGrace(t *testing.T) {
 	const record = " Reason=None RunTime=00:00:06 StartTime=2026-12-18T17:42:09 PreemptTime=2026-12-18T17:42:11 "
-	s := &Slurm{Client: &Client{getenv: func(string) string { return "" }, run: func(context.Context, []string, string, ...string) (string, error) {
+	s := fakeJob(func(string) string { return "" }, func(context.Context, string, []string, string, ...string) (string, error) {
 		return "JobState=RUNNING" + record + "EndTime=Unknown", nil
-	}}}
+	})
 
-	if o, err := s.Outlook(t.Context()); err != nil || o.Fate != Ending || o.Left != 0 || s.until != "" {
+	if o, err := s.Outlook(t.Context()); err != nil || o.Fate != system.Ending || o.Left != 0 || s.until != "" {
 		t.Errorf("%+v %v: a job without a limit has no time left, either", o, err)
 	}
-	for end, want := range map[string]Fate{"2026-12-18T17:42:15": Cancelled, "2026-12-18T17:42:31": Ending, "2026-12-18T17:42:33": Ending} {
+	for end, want := range map[string]system.Fate{"2026-12-18T17:42:15": system.Cancelled, "2026-12-18T17:42:31": system.Ending, "2026-12-18T17:42:33": system.Ending} {
 		said := ""
-		s := &Slurm{Client: &Client{getenv: func(string) string { return "" }, run: func(context.Context, []string, string, ...string) (string, error) { return said, nil }}}
+		s := fakeJob(func(string) string { return "" }, func(context.Context, string, []string, string, ...string) (string, error) { return said, nil })
 		for _, now := range []struct {
 			state string
-			fate  Fate
-		}{{"JobState=RUNNING" + record + "EndTime=2026-12-18T17:42:31", Ending}, {"JobState=COMPLETING" + record + "EndTime=" + end, want}} {
+			fate  system.Fate
+		}{{"JobState=RUNNING" + record + "EndTime=2026-12-18T17:42:31", system.Ending}, {"JobState=COMPLETING" + record + "EndTime=" + end, want}} {
 			said = now.state
 			if o, err := s.Outlook(t.Context()); err != nil || o.Fate != now.fate {
 				t.Errorf("%s: %+v %v, want %v", now.state, o, err, now.fate)
@@ -67,6 +67,13 @@ func TestCancelledInGrace(t *testing.T) {
 }
 
 // TestFields: values may have spaces.
+// fakeJob returns a job whose commands are played by ask.
+func fakeJob(getenv func(string) string, ask system.Asker) *Job {
+	j, _ := Detect(getenv)
+	j.Ask = ask
+	return j
+}
+
 func TestFields(t *testing.T) {
 	f := fields("JobId=1 JobName=my run CPUs/Task=2 StdOut=/home/a b/out.1 Power=\n")
 	for k, want := range map[string]string{"JobName": "my run", "CPUs/Task": "2", "StdOut": "/home/a b/out.1", "Power": ""} {
@@ -103,8 +110,8 @@ func TestRequeue(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var did []string
 			env := map[string]string{"SLURM_JOB_ID": "7", "SLURM_ARRAY_JOB_ID": "7", "SLURM_ARRAY_TASK_ID": "3"}
-			s := &Slurm{Client: NewClient(func(k string) string { return env[k] })}
-			s.run = func(_ context.Context, _ []string, name string, args ...string) (string, error) {
+			s := fakeJob(func(k string) string { return env[k] }, nil)
+			s.Ask = func(_ context.Context, _ string, _ []string, name string, args ...string) (string, error) {
 				restarts := "0"
 				if slices.Contains(did, "requeue") {
 					restarts = c.then
@@ -122,44 +129,5 @@ func TestRequeue(t *testing.T) {
 				t.Errorf("%v %v; want %v", did, err, c.want)
 			}
 		})
-	}
-}
-
-// TestDescribe: any batch system by what a person knows of it.
-func TestDescribe(t *testing.T) {
-	dir := t.TempDir()
-	env := map[string]string{"PBS_JOBID": "77[3].server", "PBS_O_WORKDIR": "/home/x"}
-	d, err := describe(Settings{
-		TimeLeft: "echo 1:02:03", Requeue: "touch " + filepath.Join(dir, "again"),
-	}, func(k string) string { return env[k] })
-	if err != nil {
-		t.Fatal(err)
-	}
-	j, err := d.Job(t.Context())
-	if err != nil || j.ID != "job-77_3_.server" || d.Home() != "/home/x" {
-		t.Errorf("%+v %v", j, err)
-	}
-	o, err := d.Outlook(t.Context())
-	if want := time.Hour + 2*time.Minute + 3*time.Second; err != nil || o.Left != want {
-		t.Errorf("%+v %v", o, err)
-	}
-	if err := d.Requeue(t.Context(), false); err != nil {
-		t.Error(err)
-	}
-	if _, err := os.Stat(filepath.Join(dir, "again")); err != nil {
-		t.Error(err)
-	}
-	for text, want := range map[string]time.Duration{"90": 90 * time.Second, "2:00": 2 * time.Minute, "1:00:00": time.Hour, "90m": 90 * time.Minute} {
-		if got, err := ParseClock(text); err != nil || got != want {
-			t.Errorf("%q: %v %v", text, got, err)
-		}
-	}
-	for _, text := range []string{"", "soon", "-5", "1:2:3:4"} {
-		if got, err := ParseClock(text); err == nil {
-			t.Errorf("%q: %v", text, got)
-		}
-	}
-	if _, err := describe(Settings{TimeLeft: "soon"}, os.Getenv); err == nil {
-		t.Error("a word is neither a time nor a command")
 	}
 }

@@ -1,4 +1,4 @@
-package system
+package slurm
 
 import (
 	"context"
@@ -7,20 +7,22 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/lampause/lampause/batch/internal/system"
 )
 
 // Shape returns what this run has.
-func (s *Slurm) Shape() Shape {
-	n, _ := strconv.Atoi(s.getenv("SLURM_JOB_NUM_NODES"))
-	return Shape{Nodes: n, First: s.getenv("SLURMD_NODENAME")}
+func (s *Job) Shape() system.Shape {
+	n, _ := strconv.Atoi(s.Getenv("SLURM_JOB_NUM_NODES"))
+	return system.Shape{Nodes: n, First: s.Getenv("SLURMD_NODENAME")}
 }
 
 // KeepShape has Requeue ask for nodes that suit a program which began in first.
-func (s *Slurm) KeepShape(first Shape) { s.first = first }
+func (s *Job) KeepShape(first system.Shape) { s.first = first }
 
 // requestNodeCount keeps Slurm from spreading a requeued job, as the processes of a node stay together. Fewer
 // nodes can share the work, so a range stays until Slurm has exceeded the first count.
-func (s *Slurm) requestNodeCount(ctx context.Context) {
+func (s *Job) requestNodeCount(ctx context.Context) {
 	if n := s.first.Nodes; n == 1 || n > 0 && s.Shape().Nodes > n {
 		_ = s.update(ctx, fmt.Sprintf("NumNodes=%d-%d", n, n)) // else the next run makes do
 	}
@@ -33,7 +35,7 @@ var (
 
 // RequestFeatures has a job that is requeued for lack of a processor ask for one more feature of its first node, as
 // sites name kinds of processor so. That is the most common one which this node lacks: others may name a rack.
-func (s *Slurm) RequestFeatures(ctx context.Context) {
+func (s *Job) RequestFeatures(ctx context.Context) {
 	nodes, _ := s.Control(ctx, "show", "node") // without an answer nothing matches
 	features, count := map[string][]string{}, map[string]int{}
 	for _, m := range nodeFeatures.FindAllStringSubmatch(nodes, -1) {
@@ -44,7 +46,7 @@ func (s *Slurm) RequestFeatures(ctx context.Context) {
 	}
 	best, most := "", max(1, len(features)/rarestShare)
 	for _, name := range features[s.first.First] {
-		if name != "(null)" && name != "" && count[name] > most && !slices.Contains(features[s.getenv("SLURMD_NODENAME")], name) {
+		if name != "(null)" && name != "" && count[name] > most && !slices.Contains(features[s.Getenv("SLURMD_NODENAME")], name) {
 			best, most = name, count[name]
 		}
 	}

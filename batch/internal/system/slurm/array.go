@@ -1,4 +1,4 @@
-package system
+package slurm
 
 import (
 	"context"
@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/lampause/lampause/batch/internal/system"
 )
 
 // What squeue adds to the names of waiting tasks, and to their dependencies.
@@ -17,13 +19,13 @@ var (
 
 // keepTurn makes the waiting tasks of an array that runs one task at a time wait for the end of this one, whose record
 // is r. Each may continue the work of the one before, and Slurm would start the next between two runs of this one.
-func (s *Slurm) keepTurn(ctx context.Context, r map[string]string) error {
-	array := s.getenv("SLURM_ARRAY_JOB_ID")
+func (s *Job) keepTurn(ctx context.Context, r map[string]string) error {
+	array := s.Getenv("SLURM_ARRAY_JOB_ID")
 	if array == "" || r["ArrayTaskThrottle"] != "1" {
 		return nil
 	}
 	squeue := []string{"--noheader", "--all", "--states=PENDING", "--jobs=" + array, "--format=%i|%E"}
-	text, err := s.run(ctx, append(s.clientEnv(), "SLURM_BITSTR_LEN=0"), Locate("squeue", s.getenv), squeue...)
+	text, err := s.Run(ctx, append(s.clientEnv(), "SLURM_BITSTR_LEN=0"), system.Locate("squeue", s.Getenv), squeue...)
 	own := "afterany:" + s.ID()
 	for line := range strings.Lines(text) {
 		tasks, before, _ := strings.Cut(strings.TrimSpace(line), "|")
@@ -40,8 +42,8 @@ func (s *Slurm) keepTurn(ctx context.Context, r map[string]string) error {
 }
 
 // ensureTurn is keepTurn before a requeue, unless that has succeeded.
-func (s *Slurm) ensureTurn(ctx context.Context) error {
-	if s.turnKept || s.getenv("SLURM_ARRAY_JOB_ID") == "" {
+func (s *Job) ensureTurn(ctx context.Context) error {
+	if s.turnKept || s.Getenv("SLURM_ARRAY_JOB_ID") == "" {
 		return nil
 	}
 	r, err := s.record(ctx)

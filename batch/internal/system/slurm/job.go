@@ -1,110 +1,81 @@
-package system
+package slurm
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	slurmsite "github.com/lampause/lampause/batch/internal/step/site"
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/internal/api/hostfile"
 	"github.com/lampause/lampause/internal/base/wait"
 )
 
-// Slurm is a job of Slurm, from the variables that it gives to batch scripts and
-// by its command scontrol.
-type Slurm struct {
+// Job is the job around this process, known by the variables that Slurm gives to batch scripts and by its command
+// scontrol. It is a system.System.
+type Job struct {
 	*Client
 	config string        // once it is known
 	grace  time.Duration // KillWait, once it is known
 	until  string        // end of the grace period after a preemption, as Slurm has it
 
-	first      Shape // see KeepShape
+	first      system.Shape // see KeepShape
 	overrode   bool
 	turnKept   bool // see keepTurn
 	lazyProlog bool // nodes run a prolog, and only at the first step of a job
 }
 
-// NewSlurm returns the job of Slurm that the environment names; ok is false
+var (
+	_ system.Shaper  = (*Job)(nil)
+	_ system.Stepper = (*Job)(nil)
+)
+
+// Detect returns the job of Slurm that the environment names; ok is false
 // outside of one.
-func NewSlurm(getenv func(string) string, others ...Scheduler) (_ *Slurm, ok bool) {
-	return &Slurm{Client: NewClient(getenv, others...)}, getenv("SLURM_JOB_ID") != ""
-}
-
-// asker runs a command of the batch system and returns what it prints. A nil env is
-// our own.
-type asker func(ctx context.Context, env []string, name string, args ...string) (string, error)
-
-func ask(ctx context.Context, env []string, name string, args ...string) (string, error) {
-	if filepath.Base(name) == "scontrol" { // an update can write slurm_job_ID_resize.sh into the working directory
-		return RunIn(ctx, "/proc", env, name, args...)
-	}
-	return RunIn(ctx, "", env, name, args...)
-}
-
-// RunIn is Client.Run in a directory.
-func RunIn(ctx context.Context, dir string, env []string, name string, args ...string) (string, error) {
-	ctx, cancel := wait.WithTimeout(ctx, AskLimit)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Dir, cmd.Env, cmd.WaitDelay = dir, env, time.Second
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a shell's commands end with it
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	out, err := cmd.Output()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) && len(exit.Stderr) > 0 {
-		err = fmt.Errorf("%s", strings.TrimSpace(string(exit.Stderr)))
-	}
-	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		err = fmt.Errorf("no answer in time, the batch system may be busy or down: %w", err)
-	}
-	if err != nil {
-		return "", fmt.Errorf("%s %s: %w", name, strings.Join(args, " "), err)
-	}
-	return string(out), nil
+func Detect(getenv func(string) string, others ...system.Scheduler) (_ *Job, ok bool) {
+	return &Job{Client: ClientOf(system.NewClient(getenv, append([]system.Scheduler{&Scheduler{}}, others...)...))}, getenv("SLURM_JOB_ID") != ""
 }
 
 // restarts is how often the job was run before.
-func (s *Slurm) restarts() int {
-	n, _ := strconv.Atoi(s.getenv("SLURM_RESTART_COUNT")) // absent in the first run
+func (s *Job) restarts() int {
+	n, _ := strconv.Atoi(s.Getenv("SLURM_RESTART_COUNT")) // absent in the first run
 	return n
 }
 
 // ID is what the commands of Slurm know the job by. For a task of an array that is ARRAY_TASK,
 // because the number of the array stands for all tasks and is also the job ID of one
 // of them.
-func (s *Slurm) ID() string {
-	if array, task := s.getenv("SLURM_ARRAY_JOB_ID"), s.getenv("SLURM_ARRAY_TASK_ID"); array != "" && task != "" {
+func (s *Job) ID() string {
+	if array, task := s.Getenv("SLURM_ARRAY_JOB_ID"), s.Getenv("SLURM_ARRAY_TASK_ID"); array != "" && task != "" {
 		return array + "_" + task
 	}
-	return s.getenv("SLURM_JOB_ID")
+	return s.Getenv("SLURM_JOB_ID")
 }
 
-// Home implements System.
-func (s *Slurm) Home() string { return s.getenv("SLURM_SUBMIT_DIR") }
+// Home implements system.System.
+func (s *Job) Home() string { return s.Getenv("SLURM_SUBMIT_DIR") }
 
-// Job implements System. Numbers of jobs start over when a cluster is reinstalled: the start time tells two
+// Job implements system.System. Numbers of jobs start over when a cluster is reinstalled: the start time tells two
 // first runs apart.
 //
 // Expected errors: ErrSaved, when the job is to be run again already, and this run is
 // about to end.
-func (s *Slurm) Job(ctx context.Context) (Job, error) {
-	j := Job{ID: slurmJobID(s.getenv("SLURM_CLUSTER_NAME"), s.ID()), Number: s.ID()}
+func (s *Job) Job(ctx context.Context) (system.Job, error) {
+	j := system.Job{ID: slurmJobID(s.Getenv("SLURM_CLUSTER_NAME"), s.ID()), Number: s.ID()}
 	r, err := s.record(ctx)
 	if err != nil {
 		return j, err
 	}
 	if n, err := strconv.Atoi(r["Restarts"]); err == nil && n > s.restarts() {
-		return j, ErrSaved
+		return j, system.ErrSaved
 	}
 	j.First = s.restarts() == 0
 	if err := s.identify(ctx, &j, r); err != nil {
@@ -114,22 +85,22 @@ func (s *Slurm) Job(ctx context.Context) (Job, error) {
 		return j, err
 	}
 	j.Tags = []string{strings.Replace(s.ID(), "_", `\D+0*`, 1)}
-	if own := s.getenv("SLURM_JOB_ID"); own != s.getenv("SLURM_ARRAY_JOB_ID") {
+	if own := s.Getenv("SLURM_JOB_ID"); own != s.Getenv("SLURM_ARRAY_JOB_ID") {
 		j.Tags = append(j.Tags, own)
 	}
 	j.Run = fmt.Sprintf("%s %d %s", s.ID(), s.restarts(), r["StartTime"])
-	j.Outputs = []Output{{r["StdOut"], true}, {r["StdErr"], true}}
-	j.Named = s.getenv(JobVariable) == j.ID // it resumes an earlier job with its number
-	return inherit(j, s.getenv), nil
+	j.Outputs = []system.Output{{Path: r["StdOut"], Appends: true}, {Path: r["StdErr"], Appends: true}}
+	j.Named = s.Getenv(system.JobVariable) == j.ID // it resumes an earlier job with its number
+	return system.Inherit(j, s.Getenv), nil
 }
 
 // identify sets the identity of a job with the record r. In a federation the job is named after its origin.
-func (s *Slurm) identify(ctx context.Context, j *Job, r map[string]string) error {
+func (s *Job) identify(ctx context.Context, j *system.Job, r map[string]string) error {
 	config, err := s.Config(ctx)
 	if err != nil {
 		return err
 	}
-	id := Identity{Kind: KindSlurm, Cluster: FileName(s.getenv("SLURM_CLUSTER_NAME")), Server: slurmServer(config), Number: s.ID()}
+	id := system.Identity{Kind: system.KindSlurm, Cluster: system.FileName(s.Getenv("SLURM_CLUSTER_NAME")), Server: slurmServer(config), Number: s.ID()}
 	if id.Submitted = r["SubmitTime"]; slurmSession.MatchString(r["AllocNode:Sid"]) {
 		id.Origin = r["AllocNode:Sid"] + ":" + setting(config, "StateSaveLocation")
 	}
@@ -145,8 +116,8 @@ func (s *Slurm) identify(ctx context.Context, j *Job, r map[string]string) error
 var fileAppend = regexp.MustCompile(`(?mi)^JobFileAppend *= *(1|yes)`)
 
 // appends is Job.Appends. Source: --open-mode in sbatch(1).
-func (s *Slurm) appends(ctx context.Context) (bool, error) {
-	if mode := s.getenv("SLURM_OPEN_MODE"); mode != "" {
+func (s *Job) appends(ctx context.Context) (bool, error) {
+	if mode := s.Getenv("SLURM_OPEN_MODE"); mode != "" {
 		return strings.EqualFold(mode[:1], "a"), nil
 	}
 	config, err := s.Config(ctx)
@@ -155,27 +126,27 @@ func (s *Slurm) appends(ctx context.Context) (bool, error) {
 
 // ScriptOutputs returns the files that the batch script with the environment getenv
 // writes to, by their real paths: Slurm itself reports patterns and links.
-func ScriptOutputs(getenv func(string) string) []Output {
+func ScriptOutputs(getenv func(string) string) []system.Output {
 	pid, err := strconv.Atoi(getenv("SLURM_TASK_PID"))
 	if err != nil {
 		return nil
 	}
-	return outputsOf(pid)
+	return system.OutputsOf(pid)
 }
 
 // record returns what Slurm knows of the job.
-func (s *Slurm) record(ctx context.Context) (map[string]string, error) {
+func (s *Job) record(ctx context.Context) (map[string]string, error) {
 	text, err := s.Control(ctx, showJob(s.ID())...)
 	if err != nil {
 		return nil, err
 	}
-	r := jobRecord(text, s.getenv("SLURM_JOB_NAME"))
+	r := jobRecord(text, s.Getenv("SLURM_JOB_NAME"))
 	// A sibling in a federation shows a requeue as a cancellation. Only the origin counts it.
-	if origin := r["FedOrigin"]; Differ(origin, s.getenv("SLURM_CLUSTER_NAME")) && r["JobState"] != "RUNNING" {
+	if origin := r["FedOrigin"]; system.Differ(origin, s.Getenv("SLURM_CLUSTER_NAME")) && r["JobState"] != "RUNNING" {
 		if text, err = s.Control(ctx, append([]string{"--clusters=" + origin}, showJob(s.ID())...)...); err != nil {
 			return nil, err
 		}
-		r["Restarts"] = jobRecord(text, s.getenv("SLURM_JOB_NAME"))["Restarts"]
+		r["Restarts"] = jobRecord(text, s.Getenv("SLURM_JOB_NAME"))["Restarts"]
 	}
 	return r, nil
 }
@@ -184,13 +155,13 @@ func (s *Slurm) record(ctx context.Context) (map[string]string, error) {
 // among them.
 //
 // Expected errors: those of scontrol.
-func (s *Slurm) Nodes(ctx context.Context) (string, error) {
+func (s *Job) Nodes(ctx context.Context) (string, error) {
 	r, err := s.record(ctx)
 	return r["NodeList"], err
 }
 
 // HasLost reports whether Slurm has taken a node from this run because it is down.
-func (s *Slurm) HasLost(ctx context.Context, node string) bool {
+func (s *Job) HasLost(ctx context.Context, node string) bool {
 	r, _ := s.record(ctx) // then it has no list
 	left, _ := hostfile.ParseList("nodes of the job", r["NodeList"])
 	if r["Restarts"] != strconv.Itoa(s.restarts()) || len(left) == 0 || slices.ContainsFunc(left, func(e hostfile.Entry) bool { return e.Host == node }) {
@@ -206,16 +177,16 @@ func (s *Slurm) HasLost(ctx context.Context, node string) bool {
 const slurmTime = "2006-01-02T15:04:05"
 
 // Config returns the output of "scontrol show config". It asks until it has had an answer.
-func (s *Slurm) Config(ctx context.Context) (_ string, err error) {
+func (s *Job) Config(ctx context.Context) (_ string, err error) {
 	if s.config == "" {
 		s.config, err = s.Control(ctx, "show", "config")
 	}
 	return s.config, err
 }
 
-// Prepare implements System. Many sites run a job again only if it was submitted with
+// Prepare implements system.System. Many sites run a job again only if it was submitted with
 // --requeue. Its owner can still set that, but not once the job is being ended.
-func (s *Slurm) Prepare(ctx context.Context) error {
+func (s *Job) Prepare(ctx context.Context) error {
 	r, err := s.record(ctx)
 	if err != nil {
 		return err
@@ -233,31 +204,31 @@ func (s *Slurm) Prepare(ctx context.Context) error {
 var requeuesByDefault = regexp.MustCompile(`(?mi)^JobRequeue *= *(1|yes)`)
 
 // OverrodeNoRequeue reports whether Prepare has overridden that option of the job.
-func (s *Slurm) OverrodeNoRequeue() bool { return s.overrode }
+func (s *Job) OverrodeNoRequeue() bool { return s.overrode }
 
-// Outlook implements System.
-func (s *Slurm) Outlook(ctx context.Context) (Outlook, error) {
+// Outlook implements system.System.
+func (s *Job) Outlook(ctx context.Context) (system.Outlook, error) {
 	if s.grace == 0 {
 		text, err := s.Config(ctx)
 		if err != nil {
-			return Outlook{}, err
+			return system.Outlook{}, err
 		}
 		s.grace, s.lazyProlog = killWait(text), hasProlog.MatchString(text) && !prologAtAlloc.MatchString(text)
 	}
 	r, err := s.record(ctx)
 	if err != nil {
-		return Outlook{}, err
+		return system.Outlook{}, err
 	}
 	o, err := slurmOutlook(r, s.restarts())
 	o.Grace = s.grace
 	switch {
-	case o.Fate != Ending:
+	case o.Fate != system.Ending:
 	case r["EndTime"] == "Unknown": // a job without a limit has none until its grace period is over
 		o.Left = 0
 	case r["JobState"] == "RUNNING":
 		s.until = r["EndTime"]
 	case r["EndTime"] < s.until: // the only sign that it was cancelled meanwhile
-		o.Fate = Cancelled
+		o.Fate = system.Cancelled
 	}
 	return o, err
 }
@@ -268,13 +239,13 @@ var noKill = regexp.MustCompile(`(?m)^#SBATCH\s(.*\s)?(--no-kill|-k)(\s|$)`)
 // EndsWithNode reports whether Slurm may end the job when one of its nodes dies. Neither Slurm nor the job's
 // variables report this. Only the script shows it, and the script does not include options from the command
 // line of sbatch.
-func (s *Slurm) EndsWithNode(ctx context.Context) bool {
-	text, err := s.Control(ctx, "write", "batch_script", s.getenv("SLURM_JOB_ID"), "-")
-	return s.getenv("SBATCH_NO_KILL") == "" && (err != nil || !noKill.MatchString(text))
+func (s *Job) EndsWithNode(ctx context.Context) bool {
+	text, err := s.Control(ctx, "write", "batch_script", s.Getenv("SLURM_JOB_ID"), "-")
+	return s.Getenv("SBATCH_NO_KILL") == "" && (err != nil || !noKill.MatchString(text))
 }
 
-// Warns implements System: Slurm can be asked.
-func (s *Slurm) Warns(unix.Signal) bool { return false }
+// Warns implements system.System: Slurm can be asked.
+func (s *Job) Warns(unix.Signal) bool { return false }
 
 // killWait reads the seconds between SIGTERM and SIGKILL. Source: slurm.conf(5).
 func killWait(config string) time.Duration { return seconds(config, "KillWait", 30*time.Second) }
@@ -298,33 +269,33 @@ func seconds(config, name string, usual time.Duration) time.Duration {
 //
 // Expected errors: one that quotes a value that is no time, or a state that is not
 // known.
-func slurmOutlook(r map[string]string, restarts int) (Outlook, error) {
+func slurmOutlook(r map[string]string, restarts int) (system.Outlook, error) {
 	if n, err := strconv.Atoi(r["Restarts"]); err == nil && n > restarts {
-		return Outlook{Fate: Returning}, nil
+		return system.Outlook{Fate: system.Returning}, nil
 	}
-	fate := Running
+	fate := system.Running
 	if t := r["PreemptTime"]; t != "" && t != "None" {
-		fate = Ending // at once, or after a grace period
+		fate = system.Ending // at once, or after a grace period
 	}
 	switch r["JobState"] {
 	case "RUNNING", "SUSPENDED", "CONFIGURING":
 		left, err := slurmLeft(r)
-		return Outlook{Fate: fate, Left: left}, err
+		return system.Outlook{Fate: fate, Left: left}, err
 	}
 	switch {
-	case fate == Ending, r["Reason"] == "TimeLimit":
-		return Outlook{Fate: Ending}, nil
+	case fate == system.Ending, r["Reason"] == "TimeLimit":
+		return system.Outlook{Fate: system.Ending}, nil
 	case r["JobState"] == "CANCELLED", r["JobState"] == "COMPLETING" && r["Reason"] == "None":
-		return Outlook{Fate: Cancelled}, nil // or its script has ended
+		return system.Outlook{Fate: system.Cancelled}, nil // or its script has ended
 	}
-	return Outlook{}, fmt.Errorf("job state %q, reason %q: not known", r["JobState"], r["Reason"])
+	return system.Outlook{}, fmt.Errorf("job state %q, reason %q: not known", r["JobState"], r["Reason"])
 }
 
 // slurmLeft is the time until EndTime, which Slurm moves when a limit is changed, when a suspended
 // job is resumed, and when a job that is preempted gets a grace period.
 func slurmLeft(r map[string]string) (time.Duration, error) {
 	if r["EndTime"] == "Unknown" {
-		return Unlimited, nil
+		return system.Unlimited, nil
 	}
 	start, err1 := time.Parse(slurmTime, r["StartTime"])
 	end, err2 := time.Parse(slurmTime, r["EndTime"])
@@ -372,12 +343,12 @@ func slurmDuration(text string) (time.Duration, error) {
 	return time.Duration(total) * time.Second, nil
 }
 
-// Requeue implements System.
-func (s *Slurm) Requeue(ctx context.Context, elsewhere bool) error {
+// Requeue implements system.System.
+func (s *Job) Requeue(ctx context.Context, elsewhere bool) error {
 	id := s.ID()
-	if o, err := s.Outlook(ctx); err == nil && o.Fate == Cancelled { // Slurm would run it again
-		return ErrCancelled
-	} else if err == nil && o.Fate == Returning {
+	if o, err := s.Outlook(ctx); err == nil && o.Fate == system.Cancelled { // Slurm would run it again
+		return system.ErrCancelled
+	} else if err == nil && o.Fate == system.Returning {
 		return s.settle(ctx, elsewhere)
 	}
 	if err := s.ensureTurn(ctx); err != nil {
@@ -388,7 +359,7 @@ func (s *Slurm) Requeue(ctx context.Context, elsewhere bool) error {
 		return s.settle(ctx, elsewhere)
 	}
 	if r, _ := s.record(ctx); r["Requeue"] == "0" {
-		return fmt.Errorf("%w: %w", ErrRequeueDisabled, err)
+		return fmt.Errorf("%w: %w", system.ErrRequeueDisabled, err)
 	}
 	return err
 }
@@ -396,10 +367,10 @@ func (s *Slurm) Requeue(ctx context.Context, elsewhere bool) error {
 // Cancel ends the job.
 //
 // Expected errors: those of scancel.
-func (s *Slurm) Cancel(ctx context.Context) error {
+func (s *Job) Cancel(ctx context.Context) error {
 	ctx, cancel := wait.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, Locate("scancel", s.getenv), s.ID())
+	cmd := exec.CommandContext(ctx, system.Locate("scancel", s.Getenv), s.ID())
 	cmd.Env = s.clientEnv()
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("scancel: %w: %s", err, text)
@@ -412,14 +383,14 @@ func (s *Slurm) Cancel(ctx context.Context) error {
 // Slurm lets a job that is run again wait until all credentials of its last run have
 // expired, two minutes as a rule; the nodes refuse only credentials from before the end of that run, which is
 // KillWait away at most.
-func (s *Slurm) settle(ctx context.Context, elsewhere bool) error {
+func (s *Job) settle(ctx context.Context, elsewhere bool) error {
 	const spare = 5 // seconds
 	s.requestNodeCount(ctx)
 	if !s.wouldSkipProlog(ctx) {
 		start := fmt.Sprintf("StartTime=now+%d", int(s.grace.Seconds())+spare)
 		_ = s.update(ctx, start) // else it waits longer
 	}
-	node := s.getenv("SLURMD_NODENAME")
+	node := s.Getenv("SLURMD_NODENAME")
 	if !elsewhere || node == "" {
 		return nil
 	}
@@ -429,7 +400,7 @@ func (s *Slurm) settle(ctx context.Context, elsewhere bool) error {
 // Avoid keeps the later runs of a requeued job away from a node.
 //
 // Expected errors: those of scontrol.
-func (s *Slurm) Avoid(ctx context.Context, node string) error {
+func (s *Job) Avoid(ctx context.Context, node string) error {
 	r, err := s.record(ctx)
 	if err != nil {
 		return err
@@ -441,7 +412,7 @@ func (s *Slurm) Avoid(ctx context.Context, node string) error {
 }
 
 // update changes the job. After a requeue, the signals that end this run may reach scontrol, which is then called again.
-func (s *Slurm) update(ctx context.Context, setting string) (err error) {
+func (s *Job) update(ctx context.Context, setting string) (err error) {
 	const attempts = 3
 	for range attempts {
 		_, err = s.Control(ctx, "update", "JobId="+s.ID(), setting)
@@ -461,7 +432,7 @@ var (
 // wouldSkipProlog reports whether an early start would leave nodes without the site's prolog, which may make
 // $TMPDIR. While a node remembers the credentials of the last run, it takes no step for the job's first,
 // except for the batch script.
-func (s *Slurm) wouldSkipProlog(ctx context.Context) bool {
+func (s *Job) wouldSkipProlog(ctx context.Context) bool {
 	if !s.lazyProlog {
 		return false
 	}
@@ -472,15 +443,15 @@ func (s *Slurm) wouldSkipProlog(ctx context.Context) bool {
 // returns reports whether the job is going to be run again: a request that Slurm
 // carried out may be answered with an error all the same, as it tries again by
 // itself and finds the job pending.
-func (s *Slurm) returns(ctx context.Context) bool {
+func (s *Job) returns(ctx context.Context) bool {
 	o, err := s.Outlook(ctx)
-	return err == nil && o.Fate == Returning
+	return err == nil && o.Fate == system.Returning
 }
 
 // SiteVariable returns the site's settings for the srun stand-in, as NAME=VALUE.
-func (s *Slurm) SiteVariable(ctx context.Context, say func(string)) string {
+func (s *Job) SiteVariable(ctx context.Context, say func(string)) string {
 	config, err := s.Config(ctx)
-	for begin := time.Now(); err != nil && time.Since(begin) < Patience && wait.Sleep(ctx, TryAgain); {
+	for begin := time.Now(); err != nil && time.Since(begin) < system.Patience && wait.Sleep(ctx, system.TryAgain); {
 		config, err = s.Config(ctx)
 	}
 	if err != nil {

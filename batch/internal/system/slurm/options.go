@@ -1,13 +1,15 @@
-package script
+package slurm
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
-	"github.com/spf13/pflag"
+	"github.com/lampause/lampause/batch/internal/system"
+	"github.com/lampause/lampause/job"
 )
 
 // Options of sbatch that never take the next word. Source: sbatch(1) of Slurm 22.05 to 25.05.
@@ -20,80 +22,15 @@ const (
 
 var errHeterogeneous = errors.New("heterogeneous jobs are not supported: submit this one with sbatch")
 
-// Command is a command line of lam sbatch.
-type Command struct {
-	Options []string // of sbatch, without --wrap
-	Own     []string // of lam
-	Script  []string // with its arguments; empty for standard input and --wrap
-	Wrap    *string
-	Signal  string
-}
-
-// Parse splits a command line. It leaves it to sbatch to judge sbatch's options. own has those of lam, and
-// siteFlag reports whether an option is one that the site has added, and does not take the next word.
-func Parse(args []string, own *pflag.FlagSet, siteFlag func(name, next string) bool) (c Command, err error) {
-	for len(args) > 0 && strings.HasPrefix(args[0], "-") && args[0] != "-" {
-		word := args[0]
-		if args = args[1:]; word == "--" {
-			break
-		}
-		long, isLong := strings.CutPrefix(word, "--")
-		name, _, complete := strings.Cut(long, "=")
-		flag := own.Lookup(name)
-		switch {
-		case !isLong:
-			rest := strings.TrimLeft(word[1:], bareShort)
-			complete = len(rest) != 1 || rest == "k"
-		case complete:
-		case name == "wrap": // the help of sbatch shows its value as optional, but it is not
-		case flag != nil:
-			complete = flag.NoOptDefVal != ""
-		default:
-			complete = isBare(name) || len(args) > 0 && siteFlag(name, args[0])
-		}
-		switch {
-		case complete:
-		case len(args) == 0:
-			return c, fmt.Errorf("option %s needs a value", word)
-		case isLong: // in one word: if it takes no value after all, sbatch fails rather than submit that as the script
-			word, args = word+"="+args[0], args[1:]
-		default:
-			c.Options, args = append(c.Options, word, args[0]), args[1:]
-			continue
-		}
-		c.add(word, flag != nil || strings.HasPrefix(name, "lam-"))
-	}
-	if c.Script = args; len(args) > 0 && args[0] == ":" {
-		return c, errHeterogeneous
-	}
-	return c, nil
-}
-
 // isBare reports whether name is one of bareLong, or an abbreviation.
 func isBare(name string) bool {
 	return slices.ContainsFunc(strings.Fields(bareLong), func(full string) bool { return strings.HasPrefix(full, name) })
 }
 
-func (c *Command) add(word string, own bool) {
-	name, value, _ := strings.Cut(word, "=")
-	abbreviates := func(full string) bool { return len(name) > len("--x") && strings.HasPrefix(full, name) }
-	switch {
-	case own:
-		c.Own = append(c.Own, word)
-		return
-	case abbreviates("--wrap"):
-		c.Wrap = &value
-		return
-	case abbreviates("--signal"):
-		c.Signal = value
-	}
-	c.Options = append(c.Options, word)
-}
-
-// directives returns the words of the #SBATCH lines before a script's first command.
-func directives(text string) (words []string) {
+// Directives returns the words of the #SBATCH lines before a script's first command.
+func Directives(text string) (words []string) {
 	for line := range strings.Lines(text) {
-		if !isComment(line) {
+		if !system.IsComment(line) {
 			break
 		}
 		if rest, ok := strings.CutPrefix(line, "#SBATCH"); ok {
@@ -102,11 +39,6 @@ func directives(text string) (words []string) {
 		}
 	}
 	return words
-}
-
-func isComment(line string) bool {
-	line = strings.TrimSpace(line)
-	return line == "" || line[0] == '#'
 }
 
 // option is an option of sbatch with its value.
@@ -120,7 +52,7 @@ func (o option) is(names []string) bool {
 	return len(o.name) > 1 && slices.ContainsFunc(names, func(full string) bool { return strings.HasPrefix(full, o.name) })
 }
 
-// split groups the words of Command.Options or of #SBATCH lines.
+// split groups the words of a command line or of #SBATCH lines.
 func split(words []string) (all []option) {
 	long := map[byte]string{
 		'a': "array", 'b': "begin", 'd': "dependency", 'H': "hold", 'M': "clusters",
@@ -168,7 +100,7 @@ var directiveWord = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|\\.|[^\s#])+|#.*`)
 func withoutDirectives(text string, names ...string) string {
 	var head strings.Builder
 	for line := range strings.Lines(text) {
-		if !isComment(line) {
+		if !system.IsComment(line) {
 			break
 		}
 		text = text[len(line):]
@@ -181,3 +113,46 @@ func withoutDirectives(text string, names ...string) string {
 	}
 	return head.String() + text
 }
+
+// requestedMemory returns the bytes that options of sbatch ask for on all nodes, at least; 0 if they do not say.
+func requestedMemory(words []string) float64 {
+	count := func(long, short string) float64 {
+		least, _, _ := strings.Cut(LastValue(words, long, short), "-")
+		n, _ := strconv.ParseUint(least, 10, 20) // sbatch judges it
+		return float64(max(1, n))
+	}
+	size := func(long string) float64 {
+		value := LastValue(words, long, "")
+		if strings.Trim(value, "0123456789") == "" {
+			value += "M"
+		}
+		n, _ := job.ParseSize(strings.TrimSuffix(strings.ToUpper(value), "B"))
+		return float64(n)
+	}
+	nodes := count("--nodes", "-N")
+	tasks := max(count("--ntasks", "-n"), nodes*count("--ntasks-per-node", ""))
+	return min(1<<62, cmp.Or(nodes*size("--mem"), tasks*count("--cpus-per-task", "-c")*size("--mem-per-cpu")))
+}
+
+// LastValue returns the value that words give to an option in the end; "" for none. short may be empty.
+func LastValue(words []string, long, short string) (value string) {
+	for i, word := range words {
+		switch {
+		case (word == long || word == short) && i+1 < len(words):
+			value = words[i+1]
+		case strings.HasPrefix(word, long+"="):
+			value = cmp.Or(word[len(long)+1:], value)
+		case short != "" && strings.HasPrefix(word, short):
+			value = word[len(short):]
+		}
+	}
+	return strings.Trim(value, `"'`)
+}
+
+var tasksOption = regexp.MustCompile(`^(--ntasks(=|$)|-[` + bareShort + `]*n)`)
+
+// CountedVariable is 1 for lam in a job that is known to have the option --ntasks.
+const CountedVariable = "LAM_COUNTED_TASKS"
+
+// CountsTasks reports whether options of sbatch have --ntasks.
+func CountsTasks(words []string) bool { return slices.ContainsFunc(words, tasksOption.MatchString) }

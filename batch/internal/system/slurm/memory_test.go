@@ -1,4 +1,4 @@
-package system
+package slurm
 
 import (
 	"context"
@@ -6,26 +6,27 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/job"
 )
 
 func TestPolledLimit(t *testing.T) {
 	const mb, polls = 1 << 20, "JobAcctGatherParams     = OverMemoryKill\n"
-	slurm := func(config, variables string) System {
+	slurm := func(config, variables string) system.System {
 		env := map[string]string{}
 		for v := range strings.FieldsSeq(variables) {
 			key, value, _ := strings.Cut(v, "=")
 			env["SLURM_"+key] = value
 		}
-		return &Slurm{Client: &Client{getenv: func(key string) string { return env[key] }, run: func(context.Context, []string, string, ...string) (string, error) {
+		return fakeJob(func(key string) string { return env[key] }, func(context.Context, string, []string, string, ...string) (string, error) {
 			if config == "" {
 				return "", errors.New("no answer")
 			}
 			return config, nil
-		}}}
+		})
 	}
 	for name, c := range map[string]struct {
-		system System
+		system system.System
 		want   job.PolledLimit
 		warns  bool
 	}{
@@ -40,7 +41,7 @@ func TestPolledLimit(t *testing.T) {
 		},
 	} {
 		warned := false
-		got := PolledLimit(t.Context(), c.system, func(string) { warned = true })
+		got := system.PolledLimit(t.Context(), c.system, func(string) { warned = true })
 		if got.Root = 0; got != c.want || warned != c.warns {
 			t.Errorf("%s: %+v, want %+v; warned: %v", name, got, c.want, warned)
 		}

@@ -1,4 +1,4 @@
-package system
+package slurm
 
 import (
 	"cmp"
@@ -10,10 +10,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/lampause/lampause/batch/internal/system"
 )
 
-// slurmCluster is what a Client has learnt of a cluster.
-type slurmCluster struct {
+// cluster is what a Client has learnt of a cluster.
+type cluster struct {
 	name, server string
 	options      []string // that lead a command to it
 	err          error
@@ -21,6 +23,24 @@ type slurmCluster struct {
 	listed bool
 	states map[string]string   // by job; nil unless the queue was read and understood
 	tasks  map[string][]string // that have not ended, by array
+}
+
+// Client asks Slurm's commands.
+type Client struct {
+	*system.Client
+	clusters map[string]*cluster
+}
+
+// ClientOf returns the view that a client has of Slurm.
+func ClientOf(c *system.Client) *Client {
+	s, ok := c.Scheduler(system.KindSlurm).(*Scheduler)
+	if !ok {
+		s = &Scheduler{}
+	}
+	if s.clusters == nil {
+		s.clusters = map[string]*cluster{}
+	}
+	return &Client{c, s.clusters}
 }
 
 // setting returns a value of `scontrol show config`.
@@ -56,7 +76,7 @@ var federationMember = regexp.MustCompile(`(?m)^(?:Self|Sibling): +(([^:\s]+)\S*
 
 // federate gives a job the identity that all clusters of its federation agree on, and returns their names.
 // The origin is the last: asked in this order, it shows a requeue that a sibling has shown as a cancellation.
-func (c *Client) federate(ctx context.Context, id *Identity, options []string) (members []string, _ error) {
+func (c *Client) federate(ctx context.Context, id *system.Identity, options []string) (members []string, _ error) {
 	if !isFederated(id.Number) {
 		return nil, nil
 	}
@@ -66,18 +86,18 @@ func (c *Client) federate(ctx context.Context, id *Identity, options []string) (
 			members = slices.Insert(members, 0, m[2])
 		} else {
 			members = append(members, m[2])
-			id.Cluster, id.Server, id.Origin = FileName(m[2]), "federated "+m[1], ""
+			id.Cluster, id.Server, id.Origin = system.FileName(m[2]), "federated "+m[1], ""
 		}
 	}
 	return members, err
 }
 
 // cluster returns the cluster of a name; "" is the default one.
-func (c *Client) cluster(ctx context.Context, name string) *slurmCluster {
+func (c *Client) cluster(ctx context.Context, name string) *cluster {
 	if known := c.clusters[name]; known != nil {
 		return known
 	}
-	s := &slurmCluster{}
+	s := &cluster{}
 	if name != "" {
 		if local := c.cluster(ctx, ""); local.err != nil || local.name == name {
 			return local
@@ -85,7 +105,7 @@ func (c *Client) cluster(ctx context.Context, name string) *slurmCluster {
 		s.options = []string{"--clusters=" + name}
 	}
 	config, err := c.Control(ctx, append(slices.Clip(s.options), "show", "config")...)
-	if s.name, s.server = FileName(setting(config, "ClusterName")), slurmServer(config); s.name == "" || Differ(s.name, name) {
+	if s.name, s.server = system.FileName(setting(config, "ClusterName")), slurmServer(config); s.name == "" || system.Differ(s.name, name) {
 		s.err = cmp.Or(err, errors.New("scontrol does not name the job's cluster"))
 	}
 	c.clusters[name] = s
@@ -95,10 +115,10 @@ func (c *Client) cluster(ctx context.Context, name string) *slurmCluster {
 // DefaultCluster returns the name of the cluster that Slurm's commands act on; "" if it does not answer.
 func (c *Client) DefaultCluster(ctx context.Context) string { return c.cluster(ctx, "").name }
 
-// Accepted returns the Job.ID and the identity of a job that sbatch has accepted. cluster is empty for the default one.
-func (c *Client) Accepted(ctx context.Context, number, cluster string) (string, Identity, error) {
-	s := c.cluster(ctx, FileName(cluster))
-	id := Identity{Kind: KindSlurm, Cluster: cmp.Or(FileName(cluster), s.name), Server: s.server, Number: number}
+// identifyNew returns the Job.ID and the identity of a job that sbatch has accepted. cluster is empty for the default one.
+func (c *Client) identifyNew(ctx context.Context, number, cluster string) (string, system.Identity, error) {
+	s := c.cluster(ctx, system.FileName(cluster))
+	id := system.Identity{Kind: system.KindSlurm, Cluster: cmp.Or(system.FileName(cluster), s.name), Server: s.server, Number: number}
 	if id.Cluster == "" {
 		return "", id, s.err
 	}
@@ -110,30 +130,30 @@ func slurmJobID(cluster, number string) string {
 	if cluster == "" {
 		return "slurm-" + number
 	}
-	return "slurm-" + FileName(cluster) + "-" + number
+	return "slurm-" + system.FileName(cluster) + "-" + number
 }
 
-func (c *Client) querySlurm(ctx context.Context, id Identity) (Status, error) {
+func (c *Client) query(ctx context.Context, id system.Identity) (system.Status, error) {
 	s := c.cluster(ctx, id.Cluster)
 	if s.err != nil {
-		return Status{}, s.err
+		return system.Status{}, s.err
 	}
-	here := Identity{Server: s.server, Number: id.Number}
+	here := system.Identity{Server: s.server, Number: id.Number}
 	members, err := c.federate(ctx, &here, s.options)
 	if err != nil {
-		return Status{}, err
+		return system.Status{}, err
 	}
 	if id.Server != "" && id.Server != here.Server {
-		return Status{}, OtherServerError(id, cmp.Or(here.Server, "unknown"))
+		return system.Status{}, system.OtherServerError(id, cmp.Or(here.Server, "unknown"))
 	}
 	if len(members) == 0 {
 		members = []string{id.Cluster}
 	}
 	var all []string
 	for _, name := range members {
-		states, err := c.slurmStates(ctx, c.cluster(ctx, FileName(name)), id)
+		states, err := c.slurmStates(ctx, c.cluster(ctx, system.FileName(name)), id)
 		if err != nil {
-			return Status{}, err
+			return system.Status{}, err
 		}
 		all = append(all, states...)
 	}
@@ -142,15 +162,15 @@ func (c *Client) querySlurm(ctx context.Context, id Identity) (Status, error) {
 
 // slurmStatus sums up the records of a job: those of its tasks, or of the clusters of a federation. There REVOKED
 // stands for the record of another cluster.
-func slurmStatus(states []string) Status {
-	sum := Status{Ended: len(states) == 0, Unknown: len(states) == 0}
+func slurmStatus(states []string) system.Status {
+	sum := system.Status{Ended: len(states) == 0, Unknown: len(states) == 0}
 	for _, state := range states {
 		switch state {
 		case "REVOKED":
 		case "COMPLETED", "FAILED", "CANCELLED", "TIMEOUT", "PREEMPTED", "NODE_FAIL", "OUT_OF_MEMORY", "BOOT_FAIL", "DEADLINE":
-			sum = Status{Ended: true, State: state}
+			sum = system.Status{Ended: true, State: state}
 		default:
-			return Status{State: state, Running: state == "RUNNING" || state == "COMPLETING" || state == "SUSPENDED"}
+			return system.Status{State: state, Running: state == "RUNNING" || state == "COMPLETING" || state == "SUSPENDED"}
 		}
 	}
 	return sum
@@ -163,7 +183,7 @@ var (
 )
 
 // slurmStates returns the states in one cluster's records of a job. Slurm forgets a job some minutes after its end.
-func (c *Client) slurmStates(ctx context.Context, s *slurmCluster, id Identity) (states []string, _ error) {
+func (c *Client) slurmStates(ctx context.Context, s *cluster, id system.Identity) (states []string, _ error) {
 	number := id.Number
 	if c.readQueue(ctx, s); s.err != nil || s.states != nil {
 		return strings.Fields(s.states[number]), s.err
@@ -193,12 +213,12 @@ func showJob(number string) []string {
 }
 
 // readQueue reads the user's jobs, once, if the client is for lists.
-func (c *Client) readQueue(ctx context.Context, s *slurmCluster) {
-	if !c.lists || s.listed || s.err != nil {
+func (c *Client) readQueue(ctx context.Context, s *cluster) {
+	if !c.Lists() || s.listed || s.err != nil {
 		return
 	}
 	args := []string{"--noheader", "--all", "--local", "--array", "--states=all", "--user=" + strconv.Itoa(os.Getuid()), "--format=%i|%T"}
-	text, err := c.run(ctx, c.clientEnv(), Locate("squeue", c.getenv), append(args, s.options...)...)
+	text, err := c.Run(ctx, c.clientEnv(), system.Locate("squeue", c.Getenv), append(args, s.options...)...)
 	s.listed, s.err, s.states, s.tasks = true, err, map[string]string{}, map[string][]string{}
 	for line := range strings.Lines(text) {
 		if strings.HasPrefix(line, "CLUSTER: ") {
@@ -215,20 +235,9 @@ func (c *Client) readQueue(ctx context.Context, s *slurmCluster) {
 	}
 }
 
-// CancelSlurm cancels a job of Slurm, or all tasks of an array, unless it has ended.
-//
-// Expected errors: those of Query and of scancel.
-func (c *Client) CancelSlurm(ctx context.Context, id Identity) error {
-	if status, err := c.Query(ctx, id); err != nil || status.Ended {
-		return err
-	}
-	_, err := c.run(ctx, c.clientEnv(), Locate("scancel", c.getenv), append(slices.Clip(c.cluster(ctx, id.Cluster).options), id.Number)...)
-	return err
-}
-
-// Tasks returns the tasks of a Slurm array that have not ended, as _INDEX. It needs a client of NewLister.
-func (c *Client) Tasks(ctx context.Context, array Identity) []string {
-	if array.Kind != KindSlurm {
+// Tasks returns the tasks of a Slurm array that have not ended, as _INDEX. It needs a client of system.NewLister.
+func (c *Client) Tasks(ctx context.Context, array system.Identity) []string {
+	if array.Kind != system.KindSlurm {
 		return nil
 	}
 	if _, err := c.Query(ctx, array); err != nil {

@@ -1,31 +1,31 @@
-package system
+package slurm
 
 import (
 	"context"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/lampause/lampause/batch/internal/system"
 )
 
-// SlurmNotice is a pattern for the beginning of what Slurm writes into a job's log. Newer versions begin the lines of
+// Notice is a pattern for the beginning of what Slurm writes into a job's log. Newer versions begin the lines of
 // slurmstepd with the time.
-const SlurmNotice = `srun: |slurmstepd\S*: |\[[\d-]+T[\d:.]+\] error: (?:\*\*\* (?:JOB|STEP) |Detected \d+ oom)`
+const Notice = `srun: |slurmstepd\S*: |\[[\d-]+T[\d:.]+\] error: (?:\*\*\* (?:JOB|STEP) |Detected \d+ oom)`
 
 // clientVariables are what it takes to find Slurm's commands, and for those to find the cluster.
 func clientVariables() []string {
 	return []string{"PATH", "LD_LIBRARY_PATH", "SLURM_CONF", "SLURM_CONF_SERVER"}
 }
 
-// ScriptVariables names the variables for which the getenv of NewSlurm has to return the batch script's
+// ScriptVariables names the variables for which the getenv of Detect has to return the batch script's
 // values, also in a step that does not inherit them (--export).
-func ScriptVariables() []string { return append(clientVariables(), JobVariable) }
+func ScriptVariables() []string { return append(clientVariables(), system.JobVariable) }
 
-// Control runs scontrol.
+// Control runs scontrol, in a directory where an update cannot write slurm_job_ID_resize.sh.
 func (c *Client) Control(ctx context.Context, args ...string) (string, error) {
-	return c.run(ctx, c.clientEnv(), Locate("scontrol", c.getenv), args...)
+	return c.Ask(ctx, "/proc", c.clientEnv(), system.Locate("scontrol", c.Getenv), args...)
 }
 
 // clientEnv has Slurm's commands act on the job's own cluster, without the user's default options. It asks
@@ -35,21 +35,11 @@ func (c *Client) clientEnv() []string {
 		return strings.HasPrefix(v, "SLURM_CLUSTERS=") || strings.HasPrefix(v, "SCONTROL_") || strings.HasPrefix(v, "SCANCEL_") || strings.HasPrefix(v, "SQUEUE_")
 	})
 	for _, key := range clientVariables() {
-		if value := c.getenv(key); value != "" {
+		if value := c.Getenv(key); value != "" {
 			env = append(env, key+"="+value)
 		}
 	}
 	return append(env, "SLURM_TIME_FORMAT=standard", "TZ=UTC")
-}
-
-// Locate returns the path of a command in the PATH of getenv, or else its name.
-func Locate(name string, getenv func(string) string) string {
-	for _, dir := range filepath.SplitList(getenv("PATH")) {
-		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil && filepath.IsAbs(dir) {
-			return path
-		}
-	}
-	return name
 }
 
 // jobRecord reads the output of `scontrol show job` for a job that was submitted with this name.
