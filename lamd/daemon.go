@@ -311,10 +311,10 @@ func (d *Daemon) serve(ctx context.Context) error {
 	g.Go(func() error {
 		return nodeapi.ServeTCP(ctx, netip.AddrPortFrom(d.cfg.Addr, uint16(d.cfg.port(nodeapi.Port))), d.cfg.Identity, d.cfg.governor.Handler(tcp), component(d.log, "node-api"))
 	})
-	carriers := &podconn.Exchange{
+	exchange := &podconn.Exchange{
 		Addr: d.cfg.Addr, Port: d.cfg.port(podconn.Port), Identity: d.cfg.Identity, Dir: d.cfg.RuntimeDir, Pods: filepath.Join(d.cfg.RuntimeDir, "pods"), Log: component(d.log, "podconn"),
 	}
-	g.Go(func() error { return carriers.Run(ctx) })
+	g.Go(func() error { return exchange.Run(ctx) })
 	if d.cfg.Metrics.IsValid() {
 		g.Go(func() error { return sheet.Serve(ctx, d.cfg.Metrics) })
 	}

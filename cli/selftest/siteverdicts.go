@@ -157,12 +157,12 @@ func (f *siteFindings) judgeProtected() (all []doctor.Result) {
 	case o.stage <= stageLoss:
 		return all
 	case f.losesNode():
-		all = append(all, passed(verdictLoss, "it continued on a spare, "+roughly(o.recovery)+" after its processes on one node were killed"))
+		all = append(all, passed(verdictLoss, "it continued on a spare, "+usertext.Span(o.recovery)+" after its processes on one node were killed"))
 	default:
 		all = append(all, warned(verdictLoss, "not tried", "to try it, ask for three nodes, of which one becomes a spare"))
 	}
 	if o.stage > stageRequeue {
-		all = append(all, passed(verdictRequeue, "it resumed from its last checkpoint in another run, after "+roughly(o.requeue)))
+		all = append(all, passed(verdictRequeue, "it resumed from its last checkpoint in another run, after "+usertext.Span(o.requeue)))
 	}
 	return all
 }
@@ -254,8 +254,8 @@ func (f *siteFindings) judgeCheckpoint() []doctor.Result {
 		size += fmt.Sprintf(" on each of %d nodes", o.shape.nodes)
 	}
 	return []doctor.Result{
-		passed(verdictCheckpoint, fmt.Sprintf("%s MB/s to %s: %s in %s", figure(rate/1e6), f.storeDir, job.SizeText(o.checkpoint.Bytes), roughly(took))),
-		passed(verdictHalfNode, fmt.Sprintf("at that rate, %s take %s to write; expect a checkpoint every %s", size, roughly(whole), roughly(every))),
+		passed(verdictCheckpoint, fmt.Sprintf("%s MB/s to %s: %s in %s", figure(rate/1e6), f.storeDir, job.SizeText(o.checkpoint.Bytes), usertext.Span(took))),
+		passed(verdictHalfNode, fmt.Sprintf("at that rate, %s take %s to write; expect a checkpoint every %s", size, usertext.Span(whole), usertext.Span(every))),
 	}
 }
 
@@ -292,17 +292,4 @@ func (f *siteFindings) adviseOptions() []doctor.Result {
 // figure returns a positive number with three digits, or as many as it has before the point.
 func figure(x float64) string {
 	return strconv.FormatFloat(x, 'f', max(0, 2-int(math.Floor(math.Log10(x)))), 64)
-}
-
-// roughly returns a duration in one unit.
-func roughly(d time.Duration) string {
-	switch {
-	case d < 10*time.Second:
-		return fmt.Sprintf("%.1f s", d.Seconds())
-	case d < 2*time.Minute:
-		return fmt.Sprintf("%.0f s", d.Seconds())
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%.0f min", d.Minutes())
-	}
-	return fmt.Sprintf("%.1f h", d.Hours())
 }

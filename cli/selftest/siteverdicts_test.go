@@ -35,12 +35,12 @@ func screenOf(f *siteFindings) string {
 func TestVerdictsOfWorkingSite(t *testing.T) {
 	const want = `plain job|OK|6 ranks on 3 nodes, started by mpirun|
 protected job|OK|4 ranks on 2 nodes: output and files equal those of the plain job|
-loss of a node|OK|it continued on a spare, 7.0 s after its processes on one node were killed|
-requeue|OK|it resumed from its last checkpoint in another run, after 3 min|
+loss of a node|OK|it continued on a spare, 7s after its processes on one node were killed|
+requeue|OK|it resumed from its last checkpoint in another run, after 3m|
 latency|OK|12.5 us between nodes, against 10.0 us plain: 1.25 times|
 bandwidth|OK|1500 MB/s between nodes, against 2000 MB/s plain: 0.75 times|
-checkpoint|OK|1000 MB/s to /scratch: 512.0MB in 0.5 s|
-half a node|OK|at that rate, 128.0GB on each of 2 nodes take 4 min to write; expect a checkpoint every 85 min|
+checkpoint|OK|1000 MB/s to /scratch: 512.0MB in 512ms|
+half a node|OK|at that rate, 128.0GB on each of 2 nodes take 4m16s to write; expect a checkpoint every 1h25m|
 options|OK|lam sbatch --lam-spares=1 -N 3 --comment='a b' job.sh|
 `
 	if got := screenOf(workingSite()); got != want {

@@ -167,16 +167,5 @@ func (c *carrier) around(ctx context.Context) Around {
 	}
 }
 
-// short is a time for people, in two units at most.
-func short(d time.Duration) string {
-	switch {
-	case d >= time.Hour:
-		return fmt.Sprintf("%dh%02dm", d/time.Hour, d%time.Hour/time.Minute)
-	case d >= time.Minute:
-		return fmt.Sprintf("%dm%02ds", d/time.Minute, d%time.Minute/time.Second)
-	}
-	return fmt.Sprintf("%.1fs", d.Seconds())
-}
-
 // ran is for how long the program has run, in all runs.
 func (c *carrier) ran() time.Duration { return c.earlier + time.Since(c.start) }

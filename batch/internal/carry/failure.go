@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/ledger"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 )
@@ -64,7 +65,7 @@ type keeper struct{ *carrier }
 func (c keeper) announceKept(why string, e job.Epoch) {
 	r := &c.step.Record
 	c.Say(fmt.Sprintf("%s: the checkpoint after %s is kept until %s%s",
-		why, short(r.Marks[e].Ran), r.Failure.Until.Format("2006-01-02 15:04"), cmp.Or(c.resumeHint(), " (the same command resumes it)")))
+		why, usertext.Span(r.Marks[e].Ran), r.Failure.Until.Format("2006-01-02 15:04"), cmp.Or(c.resumeHint(), " (the same command resumes it)")))
 	if err := c.checkRemoved(e); err != nil {
 		c.Say(err.Error())
 		c.step.NoteNotRequeued(err.Error())

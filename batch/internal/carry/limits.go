@@ -8,6 +8,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/ledger"
 	"github.com/lampause/lampause/batch/internal/system"
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 )
 
@@ -71,7 +72,7 @@ func (d *driver) noteIdleRun(e job.Epoch) {
 	used, known := usage(d.images, e)
 	if known && ran >= idleMin && used.Written == 0 && used.CPU.Seconds() < idleShare*ran.Seconds() && !d.printed(e) {
 		d.run().Idle = true
-		d.Say(fmt.Sprintf("the job did nothing in this run: it wrote nothing, and used %s of processor time in %s. If it hangs, cancel it; --lam-max-time sets a limit", short(used.CPU), short(ran)))
+		d.Say(fmt.Sprintf("the job did nothing in this run: it wrote nothing, and used %s of processor time in %s. If it hangs, cancel it; --lam-max-time sets a limit", usertext.Span(used.CPU), usertext.Span(ran)))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/workspace"
 	"github.com/lampause/lampause/engine/undo"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/job"
 )
@@ -56,10 +57,10 @@ func (c *resumer) restart(ctx context.Context) error {
 		again = "; the reader of its pipe gets all output again"
 	}
 	if !mark.Time.IsZero() {
-		again = "; its wall clock jumps by " + short(time.Since(mark.Time)) + again
+		again = "; its wall clock jumps by " + usertext.Span(time.Since(mark.Time)) + again
 	}
 	c.tell("run %d, on %s: goes on from checkpoint %d, taken on %s after %s (%s)%s",
-		len(c.step.Record.Runs)+1, host.Name(), c.epoch, mark.Node, short(mark.Ran), job.SizeText(mark.Bytes), again)
+		len(c.step.Record.Runs)+1, host.Name(), c.epoch, mark.Node, usertext.Span(mark.Ran), job.SizeText(mark.Bytes), again)
 	c.report(notes)
 	if c.Policy != "" && c.Policy != around.Policy {
 		c.Say(fmt.Sprintf("--files %s has no effect: the job keeps --files %s, with which it has started", c.Policy, around.Policy))

@@ -14,6 +14,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/machine"
 	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/internal/base/cost"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
@@ -186,7 +187,7 @@ func (s *saver) record(r saved) machine.Checkpointed {
 	if r.last {
 		s.final = r.Epoch
 		s.tell("checkpoint %d after %s: %s, %s of it new, in %v",
-			r.Epoch, short(s.ran()), job.SizeText(r.size()), job.SizeText(r.New), r.Took.Round(time.Millisecond))
+			r.Epoch, usertext.Span(s.ran()), job.SizeText(r.size()), job.SizeText(r.New), r.Took.Round(time.Millisecond))
 	}
 	if r.Files.Key != "" {
 		rec.Files = r.Files

@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/batch/internal/system/known"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/cli/cmdline/progress"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 )
 
@@ -102,7 +103,7 @@ func (b Jobs) resubmit(cmd *cobra.Command, s *catalog.Survey, j *catalog.Job, gi
 	}
 	sub.Accepted = func(a system.Accepted) {
 		if c := j.Checkpoint; c != nil && !o.quiet && progress.On(b.in.Stderr, "any") != nil {
-			b.in.Note("job %s will continue job %s from checkpoint %d, taken %s ago; `lam job %[1]s` shows it", a.Number, j.ID, c.Epoch, spanText(c.Age))
+			b.in.Note("job %s will continue job %s from checkpoint %d, taken %s ago; `lam job %[1]s` shows it", a.Number, j.ID, c.Epoch, usertext.Span(c.Age))
 		}
 	}
 	return passExit(s.Resume(cmd.Context(), j, r, sub))

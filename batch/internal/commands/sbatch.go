@@ -110,7 +110,7 @@ func accepted(ctx context.Context, in *cmdline.Invocation, o *options, s *script
 		if progress.On(in.Stderr, "any") == nil || o.quiet {
 			return
 		}
-		in.Note("job %s will be checkpointed into %s every %s and before its time limit, and requeued until it ends%s", id, dir, spanText(o.interval), limitsText(o))
+		in.Note("job %s will be checkpointed into %s every %s and before its time limit, and requeued until it ends%s", id, dir, usertext.Span(o.interval), limitsText(o))
 		if err != nil {
 			in.Note("once it runs, `lam job %s --lam-dir %s` shows it; it is not in your list of jobs: %v", id, usertext.ShellWord(dir), err)
 		} else {

@@ -27,7 +27,7 @@ func showBatchJobs(out *cmdline.Output, jobs []*catalog.Job) error {
 			id = j.Job
 		}
 		if c := j.Checkpoint; c != nil {
-			protected, age, size = j.Protected, spanText(c.Age), job.SizeText(c.Bytes)
+			protected, age, size = j.Protected, usertext.Span(c.Age), job.SizeText(c.Bytes)
 		}
 		begun := j.State == catalog.Running || j.State == catalog.Queued && j.Vanished()
 		if begun && j.Protected != "YES" || j.Protected == "AT_RISK" && j.Checkpoint != nil {
@@ -38,7 +38,7 @@ func showBatchJobs(out *cmdline.Output, jobs []*catalog.Job) error {
 		}
 		note, _, _ := strings.Cut(strings.Replace(strings.Join(notes, "; "), ":\n ", ":", 1), "\n") // with the first item of a list
 		rows = append(rows, []string{
-			id, out.Shorten(j.Name, cmdline.NameWidth), string(j.State), protected, age, size, strconv.Itoa(j.Runs), spanText(j.Computed), spanText(j.Cost),
+			id, out.Shorten(j.Name, cmdline.NameWidth), string(j.State), protected, age, size, strconv.Itoa(j.Runs), usertext.Span(j.Computed), usertext.Span(j.Cost),
 			job.SizeText(j.Bytes), cmdline.AsideText(j.AsideBytes), cmdline.ExitText(j.ExitCode), out.Shorten(note, cmdline.NoteWidth),
 		})
 	}
@@ -63,7 +63,7 @@ func describeBatchJob(out *cmdline.Output, j *catalog.Job) error {
 		if r.Idle {
 			note = "did nothing"
 		}
-		rows = append(rows, []string{r.Began.Local().Format(time.DateTime), r.Node, cmdline.EpochText(r.From), spanText(r.Took), spanText(r.Cost), note})
+		rows = append(rows, []string{r.Began.Local().Format(time.DateTime), r.Node, cmdline.EpochText(r.From), usertext.Span(r.Took), usertext.Span(r.Cost), note})
 	}
 	if len(rows) > 0 {
 		err = cmp.Or(err, out.Say("\nRuns"), out.EmitTable([]string{"BEGAN", "NODE", "FROM", "TOOK", "COST", "NOTE"}, rows))
@@ -84,7 +84,7 @@ func batchFacts(j *catalog.Job) [][2]string {
 		state += ", exit code " + cmdline.ExitText(j.ExitCode)
 	}
 	if c := j.Checkpoint; c != nil {
-		checkpoint = fmt.Sprintf("number %d, %s ago, %s", c.Epoch, spanText(c.Age), job.SizeText(c.Bytes))
+		checkpoint = fmt.Sprintf("number %d, %s ago, %s", c.Epoch, usertext.Span(c.Age), job.SizeText(c.Bytes))
 	}
 	if !j.KeptUntil.IsZero() {
 		checkpoint += ", kept until " + j.KeptUntil.Local().Format(time.DateTime)
@@ -95,7 +95,7 @@ func batchFacts(j *catalog.Job) [][2]string {
 	if j.State == catalog.Stored {
 		next = fmt.Sprintf("%s\n`lam clean --remove %s` removes it", j.ResumeAdvice(j.ID), j.ID)
 	}
-	cost := spanText(j.Cost) + " for starts, checkpoints and restores"
+	cost := usertext.Span(j.Cost) + " for starts, checkpoints and restores"
 	if j.Cost == 0 && j.Computed > 0 { // by a release
 		cost = "not recorded"
 	}
@@ -105,21 +105,10 @@ func batchFacts(j *catalog.Job) [][2]string {
 		{"protected", j.Protected + ": " + j.Why},
 		{"checkpoint", checkpoint},
 		{"runs", strconv.Itoa(j.Runs)},
-		{"computed", spanText(j.Computed)},
+		{"computed", usertext.Span(j.Computed)},
 		{"cost", cost},
 		{"disk", disk},
 		{"note", strings.Join(j.Notes, "\n")},
 		{"next", next},
 	}
-}
-
-// spanText is a duration without needless digits.
-func spanText(d time.Duration) string {
-	switch {
-	case d < time.Second:
-		return d.Round(time.Millisecond).String()
-	case d >= time.Hour || d%time.Minute == 0:
-		return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")
-	}
-	return d.Round(time.Second).String()
 }

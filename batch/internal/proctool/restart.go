@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/cli/cmdline"
@@ -178,6 +178,5 @@ func keepsOutput(f *os.File, report bool) bool {
 	if st, err := f.Stat(); err != nil || report && !st.Mode().IsRegular() {
 		return false
 	}
-	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
-	return err != nil
+	return !term.IsTerminal(int(f.Fd()))
 }

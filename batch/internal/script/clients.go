@@ -164,7 +164,7 @@ func (c *clientServer) answer(ctx context.Context, id string) {
 			fmt.Fprintln(&errs, "lam:", err)
 		}
 		reply := url.Values{"out": {renameJob(out.String(), c.now, c.first)}, "err": {errs.String()}, "status": {strconv.Itoa(status)}}
-		for errors.Join(os.WriteFile(path+".new", []byte(reply.Encode()), 0o600), os.Rename(path+".new", path+replySuffix)) != nil && wait.Sleep(ctx, system.TryAgain) {
+		for statefile.Replace(path+replySuffix, []byte(reply.Encode())) != nil && wait.Sleep(ctx, system.TryAgain) {
 			continue // the disk is full, and the command must not run twice
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/base/meter"
+	"github.com/lampause/lampause/internal/base/usertext"
 	"github.com/lampause/lampause/job"
 )
 
@@ -70,13 +71,13 @@ func (c *course) outlook(now time.Duration, left int64) string {
 	first, last := c.past[0], c.past[len(c.past)-1]
 	switch {
 	case now-c.moved >= window:
-		return "no progress for " + span(now-c.moved)
+		return "no progress for " + usertext.Span((now - c.moved).Truncate(time.Second))
 	case last.at-first.at < settled || last.done == first.done:
 		return ""
 	}
 	const most = 1000 * time.Hour
 	rest := float64(last.at-first.at) * float64(left) / float64(last.done-first.done)
-	return span(time.Duration(min(rest, float64(most)))+time.Second-1) + " left"
+	return usertext.Span((time.Duration(min(rest, float64(most))) + time.Second - 1).Truncate(time.Second)) + " left"
 }
 
 // text returns the line, in at most width columns. The bar goes first when it is too long, then the title.
@@ -84,11 +85,11 @@ func (c *course) text(now time.Duration, width int) string {
 	var forms []string
 	switch s, left := c.active(); {
 	case s.Done == 0 && !c.begun:
-		forms = []string{fmt.Sprintf("%s: preparing (%s)", c.title, span(now))}
+		forms = []string{fmt.Sprintf("%s: preparing (%s)", c.title, usertext.Span(now.Truncate(time.Second)))}
 	case s.Done == 0: // between a checkpoint and a recovery, or after the last of them
-		forms = []string{fmt.Sprintf("%s: waiting for the nodes (%s)", c.title, span(now))}
+		forms = []string{fmt.Sprintf("%s: waiting for the nodes (%s)", c.title, usertext.Span(now.Truncate(time.Second)))}
 	case left == 0:
-		forms = []string{fmt.Sprintf("%s: finishing (%s)", c.title, span(now))}
+		forms = []string{fmt.Sprintf("%s: finishing (%s)", c.title, usertext.Span(now.Truncate(time.Second)))}
 	default:
 		full := int(float64(barLen) * float64(s.Done) / float64(s.Total))
 		bar := "[" + strings.Repeat("=", full) + strings.Repeat(" ", barLen-full) + "]"
@@ -109,16 +110,4 @@ func verb(s meter.Stage) string {
 		meter.Move: "moving", meter.Write: "writing", meter.Fetch: "fetching", meter.Verify: "verifying",
 		meter.Copy: "replicating", meter.Store: "storing", meter.Load: "restoring",
 	}[s], "working")
-}
-
-// span writes a duration in its two largest units.
-func span(d time.Duration) string {
-	switch s := int(d / time.Second); {
-	case s < 60:
-		return fmt.Sprintf("%ds", s)
-	case s < 3600:
-		return fmt.Sprintf("%dm%02ds", s/60, s%60)
-	default:
-		return fmt.Sprintf("%dh%02dm", s/3600, s/60%60)
-	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 
 	"github.com/lampause/lampause/internal/base/meter"
 	"github.com/lampause/lampause/internal/base/wait"
@@ -30,14 +31,14 @@ type Line struct {
 	drawn bool
 }
 
-// On returns the Line of w, nil unless that is a terminal which can erase a line. term is $TERM.
-func On(w io.Writer, term string) *Line {
+// On returns the Line of w, nil unless that is a terminal which can erase a line. kind is $TERM.
+func On(w io.Writer, kind string) *Line {
 	f, ok := w.(*os.File)
-	if !ok || term == "" || term == "dumb" {
+	if !ok || kind == "" || kind == "dumb" {
 		return nil
 	}
 	fd := int(f.Fd())
-	if _, err := unix.IoctlGetTermios(fd, unix.TCGETS); err != nil {
+	if !term.IsTerminal(fd) {
 		return nil
 	}
 	return &Line{out: w, columns: func() int { return columns(fd) }}
@@ -49,8 +50,8 @@ func columns(fd int) int {
 	if group, err := unix.IoctlGetUint32(fd, unix.TIOCGPGRP); err != nil || int(group) != unix.Getpgrp() {
 		return 0
 	}
-	if size, err := unix.IoctlGetWinsize(fd, unix.TIOCGWINSZ); err == nil && size.Col > 0 {
-		return int(size.Col)
+	if width, _, err := term.GetSize(fd); err == nil && width > 0 {
+		return width
 	}
 	return 80
 }

@@ -45,6 +45,27 @@ func ParseDuration(text string) (time.Duration, error) {
 	return 0, errors.New("want a duration such as 30s, 90m, 1d, 12:00:00 or 2-12:00:00")
 }
 
+// Span returns a duration for people, with two units at most, in a form that ParseDuration reads.
+func Span(d time.Duration) string {
+	switch {
+	case d < time.Second:
+		return d.Round(time.Millisecond).String()
+	case d < 10*time.Second:
+		return d.Round(100 * time.Millisecond).String()
+	case d.Round(time.Second) < time.Minute:
+		return d.Round(time.Second).String()
+	}
+	units, unit := "ms", time.Second
+	if d.Round(time.Second) >= time.Hour {
+		units, unit = "hm", time.Minute
+	}
+	n := int64(d.Round(unit) / unit)
+	if n%60 == 0 {
+		return fmt.Sprintf("%d%c", n/60, units[0])
+	}
+	return fmt.Sprintf("%d%c%02d%c", n/60, units[0], n%60, units[1])
+}
+
 // Duration is the value of a flag that ParseDuration reads, for the packages flag and pflag.
 type Duration time.Duration
 

@@ -14,3 +14,14 @@ func TestDuration(t *testing.T) {
 		}
 	}
 }
+
+func TestSpan(t *testing.T) {
+	for text, want := range map[string]string{
+		"0": "0s", "250.4ms": "250ms", "2.44s": "2.4s", "7s": "7s", "42.4s": "42s", "59.7s": "1m", "63s": "1m03s", "10m": "10m",
+		"59m59.7s": "1h", "65m": "1h05m", "3d": "72h",
+	} {
+		if d, err := ParseDuration(text); err != nil || Span(d) != want {
+			t.Errorf("%s: %s, %v; want %s", text, Span(d), err, want)
+		}
+	}
+}

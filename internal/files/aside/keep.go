@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lampause/lampause/internal/base/statefile"
 	"github.com/lampause/lampause/internal/kernel/filesys"
 )
 
@@ -121,9 +122,8 @@ func (m manifest) save(name string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(name+".new", text, 0o600); err != nil {
-		_ = os.Remove(name + ".new") // incomplete, if it is there
+	return statefile.WriteWhole(name, filepath.Base(name)+".*.new", func(f *os.File) error {
+		_, err := f.Write(text)
 		return err
-	}
-	return os.Rename(name+".new", name)
+	})
 }

@@ -30,7 +30,7 @@ import (
 // Port is the port on which a node's daemon accepts connections from other nodes.
 const Port = 7949
 
-// Timeouts for making a carrier.
+// Timeouts for making a connection.
 const (
 	reach  = 2 * time.Second // for the other host to answer
 	making = 5 * time.Second // for all of it
@@ -84,7 +84,7 @@ func accept(ctx context.Context, ln net.Listener, serve func(context.Context, ne
 			return ctx.Err()
 		}
 		if err != nil { // out of descriptors, mostly
-			log.Warn().Err(err).Msg("no carriers for a moment")
+			log.Warn().Err(err).Msg("no connections for a moment")
 			wait.Sleep(ctx, 100*time.Millisecond)
 			continue
 		}
@@ -95,7 +95,7 @@ func accept(ctx context.Context, ln net.Listener, serve func(context.Context, ne
 			defer func() { _ = bare.Close() }()
 			defer interrupt(call, c)()
 			if err := serve(call, c); err != nil {
-				log.Debug().Err(err).Msg("carrier not made")
+				log.Debug().Err(err).Msg("connection not made")
 			}
 		})
 	}
@@ -106,13 +106,13 @@ func interrupt(ctx context.Context, c net.Conn) (off func() bool) {
 	return context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
 }
 
-// ask serves a supervisor of this node that wants a carrier.
+// ask serves a supervisor of this node that wants a connection.
 func (x *Exchange) ask(ctx context.Context, conn net.Conn) error {
 	c, ok := conn.(*net.UnixConn)
 	if !ok {
 		return fmt.Errorf("%T is no unix connection", conn)
 	}
-	var want carrier
+	var want header
 	if _, err := hear(c, &want); err != nil {
 		return err
 	}
@@ -147,12 +147,12 @@ func (x *Exchange) owns(c net.Conn, id job.PodID) error {
 func (x *Exchange) podDir(id job.PodID) string { return filepath.Join(x.Pods, id.String()) }
 
 // begin is sent in the clear by the dialling side after the last message of a handshake:
-// from here on the connection is a carrier. The other side has sent nothing after that
+// from here on the connection belongs to the pods. The other side has sent nothing after that
 // message, so no later data is lost in the buffers of TLS.
 const begin = 0x01
 
-// dial makes a carrier to a pod on another host.
-func (x *Exchange) dial(ctx context.Context, want carrier) (*os.File, error) {
+// dial makes a connection to a pod on another host.
+func (x *Exchange) dial(ctx context.Context, want header) (*os.File, error) {
 	d := &net.Dialer{Timeout: reach}
 	c, err := x.Identity.Dial(ctx, d, net.JoinHostPort(want.Host.String(), strconv.Itoa(x.Port)), "")
 	if err != nil {
@@ -174,14 +174,14 @@ func (x *Exchange) dial(ctx context.Context, want carrier) (*os.File, error) {
 	return fileOf(bare)
 }
 
-// admit hands a carrier that another host made to the pod it is meant for.
+// admit hands a connection that another host made to the pod it is meant for.
 func (x *Exchange) admit(ctx context.Context, c net.Conn) error {
 	if first, err := peekByte(trust.Bare(c)); err != nil {
 		return err
 	} else if first == programMark {
 		return x.handOff(ctx, trust.Bare(c))
 	}
-	var want carrier
+	var want header
 	if err := readLine(c, &want); err != nil {
 		return err
 	}
@@ -204,7 +204,7 @@ func (x *Exchange) admit(ctx context.Context, c net.Conn) error {
 
 // handOff gives a pod a connection that a program has made. The pod decides whether that is the job's.
 func (x *Exchange) handOff(ctx context.Context, c net.Conn) error {
-	var want carrier
+	var want header
 	if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
 		return err
 	}
@@ -223,7 +223,7 @@ func (x *Exchange) handOff(ctx context.Context, c net.Conn) error {
 }
 
 // give sends a pod a copy of the connection that it has agreed to take.
-func give(pod *net.UnixConn, want carrier, c net.Conn) error {
+func give(pod *net.UnixConn, want header, c net.Conn) error {
 	f, err := fileOf(c)
 	if err != nil {
 		return err
@@ -245,8 +245,8 @@ func peekByte(c net.Conn) (byte, error) {
 	return first[0], err
 }
 
-// offer asks a supervisor of this node whether it takes a carrier.
-func (x *Exchange) offer(ctx context.Context, want carrier) (*net.UnixConn, error) {
+// offer asks a supervisor of this node whether it takes a connection.
+func (x *Exchange) offer(ctx context.Context, want header) (*net.UnixConn, error) {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "unixpacket", filepath.Join(x.podDir(want.taker()), directSocket))
 	if err != nil {
 		return nil, fmt.Errorf("pod %v is not here: %w", want.taker(), err)

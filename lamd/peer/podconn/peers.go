@@ -86,7 +86,7 @@ func (d *Peers) Call(ctx context.Context, pod job.PodAddress) (int, error) {
 
 // MakeHeader returns the first bytes of a program's connection to the daemon of a pod.
 func (d *Peers) MakeHeader(pod job.PodAddress, p Program) []byte {
-	line, _ := json.Marshal(carrier{Job: d.cfg.Job, From: d.self.MAC, To: pod.MAC, Maker: d.self.Pod, Taker: pod.Pod, Program: &p}) //nolint:errchkjson // plain data
+	line, _ := json.Marshal(header{Job: d.cfg.Job, From: d.self.MAC, To: pod.MAC, Maker: d.self.Pod, Taker: pod.Pod, Program: &p}) //nolint:errchkjson // plain data
 	return slices.Concat([]byte{programMark}, line, []byte{'\n'})
 }
 
@@ -117,7 +117,7 @@ func (d *Peers) make(ctx context.Context, peer job.PodAddress, name string) (int
 		return -1, ctx.Err()
 	}
 	defer func() { <-d.dials }()
-	return ask(ctx, filepath.Join(d.cfg.Lamd, Socket), carrier{Job: d.cfg.Job, From: d.self.MAC, To: peer.MAC, Maker: d.self.Pod, Taker: peer.Pod, Host: peer.Host, Name: name})
+	return ask(ctx, filepath.Join(d.cfg.Lamd, Socket), header{Job: d.cfg.Job, From: d.self.MAC, To: peer.MAC, Maker: d.self.Pod, Taker: peer.Pod, Host: peer.Host, Name: name})
 }
 
 func (d *Peers) take(ctx context.Context, peer job.PodAddress, name string) (int, error) {
@@ -134,7 +134,7 @@ func (d *Peers) take(ctx context.Context, peer job.PodAddress, name string) (int
 // welcome takes one connection, if its other end is in the book, and keeps it for Join until
 // ctx ends.
 func (d *Peers) welcome(ctx context.Context, conn net.Conn) error {
-	want, fd, err := receive(conn.(*net.UnixConn), func(want carrier) error { //nolint:forcetypeassert // its listener is one of unix
+	want, fd, err := receive(conn.(*net.UnixConn), func(want header) error { //nolint:forcetypeassert // its listener is one of unix
 		_, known := d.find(func(a job.PodAddress) bool { return a.MAC == want.From })
 		if !known || want.Job != d.cfg.Job || want.To != d.self.MAC {
 			return fmt.Errorf("%s to %s of job %v: this is %s of job %v, which does not know that one", want.From, want.To, want.Job, d.self.MAC, d.cfg.Job)

@@ -17,8 +17,8 @@ import (
 // Socket is the name of the socket in a daemon's directory where supervisors ask for connections.
 const Socket = "net.sock"
 
-// carrier names a connection by the builds of the pods at its ends.
-type carrier struct {
+// header names a connection by the builds of the pods at its ends.
+type header struct {
 	Job     job.ID       `json:"job"`
 	From    string       `json:"from"`
 	To      string       `json:"to"`
@@ -39,10 +39,10 @@ type Program struct {
 // programMark precedes the header of such a connection. No record of TLS begins with it.
 const programMark = 0
 
-func (c carrier) maker() job.PodID { return job.PodID{Job: c.Job, Pod: c.Maker} }
-func (c carrier) taker() job.PodID { return job.PodID{Job: c.Job, Pod: c.Taker} }
+func (c header) maker() job.PodID { return job.PodID{Job: c.Job, Pod: c.Maker} }
+func (c header) taker() job.PodID { return job.PodID{Job: c.Job, Pod: c.Taker} }
 
-// answer to a carrier. The connection comes with it, or after it.
+// answer to a connection. The connection comes with it, or after it.
 type answer struct {
 	Error string `json:"error,omitempty"`
 }
@@ -103,7 +103,7 @@ func hear(c *net.UnixConn, v any) (fd int, err error) {
 }
 
 // ask has the daemon at a socket make a connection.
-func ask(ctx context.Context, lamd string, want carrier) (fd int, err error) {
+func ask(ctx context.Context, lamd string, want header) (fd int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, making)
 	defer cancel()
 	conn, err := (&net.Dialer{}).DialContext(ctx, "unixpacket", lamd)
@@ -128,7 +128,7 @@ func ask(ctx context.Context, lamd string, want carrier) (fd int, err error) {
 }
 
 // receive takes a connection that the daemon offers, unless it is refused.
-func receive(c *net.UnixConn, refuse func(carrier) error) (want carrier, fd int, err error) {
+func receive(c *net.UnixConn, refuse func(header) error) (want header, fd int, err error) {
 	if _, err := hear(c, &want); err != nil {
 		return want, -1, err
 	}
@@ -136,7 +136,7 @@ func receive(c *net.UnixConn, refuse func(carrier) error) (want carrier, fd int,
 	if err := errors.Join(err, say(c, answerOf(err), -1)); err != nil {
 		return want, -1, err
 	}
-	if fd, err = hear(c, &carrier{}); err != nil || fd < 0 {
+	if fd, err = hear(c, &header{}); err != nil || fd < 0 {
 		return want, -1, errors.Join(errors.New("no connection came"), err)
 	}
 	return want, fd, nil

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/batch/internal/step/registry"
+	"github.com/lampause/lampause/internal/base/statefile"
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
@@ -108,18 +109,14 @@ func (a *agent) store(s *Store) error {
 	if target, err := filepath.EvalSymlinks(s.Path); err == nil {
 		s.Path = target
 	}
-	f, err := os.CreateTemp(filepath.Dir(s.Path), ".sbcast")
+	err := statefile.WriteWhole(s.Path, ".sbcast", func(f *os.File) error {
+		a.Send(Report{Waiting: true})
+		return errors.Join(a.copyTo(f), f.Chmod(s.Mode), os.Chtimes(f.Name(), time.Time{}, s.Modified))
+	})
 	if err != nil {
 		return fmt.Errorf("write %s: %w", s.Path, err)
 	}
-	a.Send(Report{Waiting: true})
-	if err = errors.Join(a.copyTo(f), f.Chmod(s.Mode), f.Close(), os.Chtimes(f.Name(), time.Time{}, s.Modified)); err == nil {
-		err = os.Rename(f.Name(), s.Path)
-	}
-	if err != nil {
-		os.Remove(f.Name())
-	}
-	return err
+	return nil
 }
 
 func (a *agent) copyTo(f *os.File) (err error) {
