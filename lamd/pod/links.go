@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/lampause/lampause/engine/handlers"
+	"github.com/lampause/lampause/intercept/netcall"
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/kernel/sockhistory"
 	"github.com/lampause/lampause/job"
@@ -34,6 +35,9 @@ func makeNetwork(s *supervisor, self job.PodAddress) (err error) {
 		Self: self, Book: spec.Book, Servers: servers, Private: remote.Port, First: spec.Incarnation == 1 || spec.StartsAgain,
 		Peers: podconn.Config{Job: spec.Job, Pod: s.dir, Lamd: filepath.Dir(s.lamdSocket()), Log: s.log}, DaemonPort: spec.DaemonPort,
 		Hosts: spec.Spec.FirstHosts, Named: len(spec.Spec.Hostnames) > 0, Guards: guards(&spec.Spec), Warn: func(text string) { s.events.Warn(text) }, Log: s.log,
+		Guarded: func(pid int) bool { // under a launcher the ranks are keepers, whose clients would end with them
+			return spec.Spec.Launcher != "" && slices.Contains(slices.Collect(maps.Values(s.procs.Running())), pid) || netcall.LoadsMPI(pid)
+		},
 		Processes: func() []int { return slices.Collect(maps.Keys(s.procs.Everybody())) },
 	})
 	if err != nil {

@@ -69,7 +69,7 @@ func TestShieldUnderALauncher(t *testing.T) {
 			}
 			c.await(time.Minute, "a recovery", func() bool { return r.ended() || c.job(1).Recoveries > i })
 			begun := find(c.events(1), "recovery.begun")
-			if len(begun) != i+1 && k.what != chaos.Rank || fmt.Sprint(begun[i].Data["pods"]) != fmt.Sprint([]int{k.pod}) {
+			if len(begun) != i+1 || fmt.Sprint(begun[i].Data["pods"]) != fmt.Sprint([]int{k.pod}) {
 				t.Fatalf("%v of pod %d is killed; recoveries: %+v", k.what, k.pod, begun)
 			}
 			c.awaitEpoch(1, c.job(1).Epoch)

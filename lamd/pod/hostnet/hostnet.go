@@ -40,13 +40,14 @@ type Config struct {
 	Book       []job.PodAddress
 	Hosts      []job.NodeAddresses // job.Spec.FirstHosts
 	Peers      podconn.Config
-	DaemonPort uint16           // of the podconn.Exchange of every node
-	Processes  func() []int     // of the pod
-	Servers    []netip.AddrPort // that are known by this pod's name, and stay where they are
-	Private    uint16           // a port at which only the job itself is ever reached
-	Named      bool             // the pods have the names of their first hosts
-	First      bool             // the processes begin here, and are not rebuilt
-	Guards     bool             // as in netcall.Pod
+	DaemonPort uint16             // of the podconn.Exchange of every node
+	Processes  func() []int       // of the pod
+	Servers    []netip.AddrPort   // that are known by this pod's name, and stay where they are
+	Private    uint16             // a port at which only the job itself is ever reached
+	Named      bool               // the pods have the names of their first hosts
+	First      bool               // the processes begin here, and are not rebuilt
+	Guards     bool               // as in netcall.Pod
+	Guarded    func(pid int) bool // as in socket.HostedConfig
 	Warn       func(text string)
 	Log        zerolog.Logger
 }
@@ -93,7 +94,7 @@ func New(cfg Config) (n *Network, err error) {
 		return nil, err
 	}
 	n.sockets, err = socket.NewHosted(socket.PodConfig{
-		Sys: n.sys, Self: cfg.Self.IP, Hosts: n, Processes: cfg.Processes, Guarded: netcall.LoadsMPI, Log: cfg.Log,
+		Sys: n.sys, Self: cfg.Self.IP, Hosts: n, Processes: cfg.Processes, Guarded: cfg.Guarded, Log: cfg.Log,
 	})
 	if err != nil {
 		return nil, err
