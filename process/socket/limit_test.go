@@ -20,13 +20,12 @@ func TestMoreSocketsThanOurLimit(t *testing.T) {
 		s.close(fd)
 		return s.own(high)
 	}
-	var to []int
+	var from, to []int
 	for i := range pairs {
 		a, b := s.pair(l)
 		must(t, unix.SetsockoptInt(b, unix.IPPROTO_TCP, unix.TCP_KEEPCNT, 1+i%3))
 		s.write(a, "epoch "+strconv.Itoa(i))
-		above(a)
-		to = append(to, above(b))
+		from, to = append(from, above(a)), append(to, above(b))
 	}
 	var was unix.Rlimit
 	must(t, unix.Getrlimit(unix.RLIMIT_NOFILE, &was))
@@ -41,6 +40,15 @@ func TestMoreSocketsThanOurLimit(t *testing.T) {
 
 	rec, err := s.capture()
 	must(t, err)
+	for i := range pairs {
+		s.write(from[i], "later")
+		must(t, unix.SetsockoptInt(to[i], unix.IPPROTO_TCP, unix.TCP_KEEPCNT, 9))
+	}
+	must(t, s.back(rec, 1))
+	for i, fd := range to {
+		asAtEpoch(i, fd)
+	}
+
 	for fd := range s.open {
 		must(t, s.sys.SetSockLinger(fd, true, 0))
 		s.close(fd)

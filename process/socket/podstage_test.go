@@ -61,14 +61,19 @@ func (s *podStage) newest() netip.AddrPort { return netip.AddrPortFrom(s.hosted.
 func (s *podStage) dial() int {
 	s.t.Helper()
 	fd := s.socket()
-	at, _ := s.hosted.Resolve(s.newest())
+	s.connect(fd, s.newest())
+	return fd
+}
+
+func (s *podStage) connect(fd int, to netip.AddrPort) {
+	s.t.Helper()
+	at, _ := s.hosted.Resolve(to)
 	if !at.IsValid() {
-		s.t.Fatalf("nothing listens at %v", s.newest())
+		s.t.Fatalf("nothing listens at %v", to)
 	}
-	if err := s.hosted.Dial(fd, s.newest(), at, false); !errors.Is(err, unix.EINPROGRESS) {
+	if err := s.hosted.Dial(fd, to, at, false); !errors.Is(err, unix.EINPROGRESS) {
 		must(s.t, err)
 	}
-	return fd
 }
 
 func (s *podStage) accept(listener int) int {
@@ -95,8 +100,12 @@ func (s *podStage) back(rec *Record, gen uint64) error {
 	if err != nil {
 		return errors.Join(err, live.Close())
 	}
+	var limit unix.Rlimit
+	must(s.t, unix.Getrlimit(unix.RLIMIT_NOFILE, &limit))
 	for _, slot := range rec.Slots {
-		must(s.t, unix.Dup3(r.File(slot.Cookie).FD(), slot.FD, unix.O_CLOEXEC))
+		fd := r.File(slot.Cookie).FD()
+		formattest.Must(s.t, unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: limit.Max, Max: limit.Max}), // a rank has a limit of its own
+			unix.Dup3(fd, slot.FD, unix.O_CLOEXEC), unix.Setrlimit(unix.RLIMIT_NOFILE, &limit))
 		must(s.t, live.files.Trim())
 	}
 	*rec = *r.Record()
