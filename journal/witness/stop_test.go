@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lampause/lampause/intercept"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -56,7 +57,7 @@ func TestBackIsStopped(t *testing.T) {
 		_ = j.Close()
 	})
 	ctx, cancel := context.WithCancel(t.Context())
-	a := &asker{w: &Witness{files: j}, stopped: make(chan struct{}), back: cancel}
+	a := &asker{w: &Witness{Layer: new(intercept.Layer), files: j}, stopped: make(chan struct{}), back: cancel}
 	if _, err := Ask(ctx, a, Order{Op: Begin, Epoch: 1}); err != nil {
 		t.Fatal(err)
 	}

@@ -65,7 +65,7 @@ func jobsGuide(t *testing.T) {
 
 func siteGuide(t *testing.T) {
 	page := manualtest.Read(t, guide+"site.md")
-	measured := regexp.MustCompile(`[\d.]+( (s|min)\b| us| MB/s| times|[MG]B)`)
+	measured := regexp.MustCompile(`[\d.]+([\dhms]*[hms]\b| us| MB/s| times|[MG]B)`)
 	page.Output = regexp.MustCompile(`(?m)^(latency|bandwidth) +OK +`).ReplaceAllString(measured.ReplaceAllString(page.Output, "..."), "$1 ")
 	followOnSlurm(t, guideSite(t, 3), page)
 }
