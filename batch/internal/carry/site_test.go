@@ -36,7 +36,7 @@ func TestSlurm(t *testing.T) {
 		{Name: "is-cancelled", Nodes: 3, Tell: isCancelled},
 		{Name: "loses-one-of-two", Nodes: 4, Tell: losesOneOfTwo},
 		{Name: "script-without-spare", Nodes: 4, Tell: losesWithoutSpare(0)},
-		{Name: "loses-script", Nodes: 3, Tell: losesScript},
+		{Name: "loses-script", Nodes: 4, Tell: losesScript},
 		{Name: "loses-node", Nodes: 3, Tell: losesNode},
 		{Name: "loses-early", Nodes: 3, Tell: losesEarly},
 	}
