@@ -28,7 +28,7 @@
 // it alone.
 //
 //	phase     which op of the leader may run now, and for how long
-//	engine    checkpoint, rollback and rebuilding of the ranks
+//	podengine the leader's requests to the engine.Session of the ranks; standbys
 //	launch    pod-init and the ranks: start, signals, how they ended
 //	stdio     what the ranks write and read
 //	hostnet   the pod's addresses, in the network of its host

@@ -15,6 +15,7 @@
 //	machine    what happens next in a run; pure
 //	system     what the batch system says and does
 //	ledger     what is kept from run to run
+//	call       the result of one call of lam in a script
 //	streams    the program's input and output
 //	workspace  its temporary, scratch and covered directories
 //	rerun      the repeated lines of a script; frozen

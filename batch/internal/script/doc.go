@@ -3,7 +3,7 @@
 // Submission hands sbatch the script with another first line, so that Slurm starts "lam protect". In the job,
 // Script.Install stores the text at a path that is the same in every run, and prepares stand-ins, which are
 // mounted over Slurm's commands and ssh in the script's namespaces. Start and StandIn run in there. Package
-// carry takes the checkpoints and requeues the job. The same holds for the commands of a system.Scheduler.
+// carry takes the checkpoints and requeues the job. The same holds for the commands of other batch systems.
 package script
 
 // The commands of lam that files and processes of this package name.
