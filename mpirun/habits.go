@@ -30,8 +30,6 @@ func habitList() []habit {
 		{"bootstrap launcher-exec bootstrap-exec rmk demux topolib localhost launch-agent max-vm-size personality", 1, true, daemonsStart},
 		{"enable-x disable-x pmi-port disable-hostname-propagation leave-session-attached debug-daemons debug-devel d " +
 			"noprefix novm do-not-resolve use-regexp show-progress profile", 0, true, daemonsStart},
-		{"network promotion", 1, true, job.OneNetwork}, // of lampause 0.5, in queued and stored scripts
-		{"promote no-promote", 0, true, job.OneNetwork},
 		{"get-stack-traces report-state-on-timeout", 0, true, "`lam job` tells what became of the ranks"},
 		{"prefix", 1, true, "the ranks get PATH and LD_LIBRARY_PATH of this shell"},
 		{"usize", 1, true, "MPI_Comm_spawn needs --launcher hydra"},
@@ -67,7 +65,16 @@ func habitList() []habit {
 // habits are options that are accepted without an effect, or refused by name.
 func habits() []option {
 	out := []option{{names: []string{"allow-run-as-root"}, set: flag(func(*options) {})}} // there is nothing to allow
-	for _, h := range habitList() {
+	return append(out, optionsOf(habitList())...)
+}
+
+// retiredOptions are those of lampause 0.5 that queued and stored scripts have. No launcher gets them.
+func retiredOptions() []option {
+	return optionsOf([]habit{{"network promotion", 1, true, job.OneNetwork}, {"promote no-promote", 0, true, job.OneNetwork}})
+}
+
+func optionsOf(habits []habit) (out []option) {
+	for _, h := range habits {
 		for name := range strings.FieldsSeq(h.names) {
 			set := func(*options, []string) error { return errors.New(h.why) }
 			if h.idle {

@@ -30,7 +30,7 @@ type launched struct {
 //
 // Expected errors: as parse.
 func parseLaunched(by launcher, args []string, set *config.Settings) (l launched, err error) {
-	ours := append(lamOptions(), hostOptions()...)
+	ours := slices.Concat(lamOptions(), hostOptions(), retiredOptions())
 	l.by = by
 	if l.options, err = preset(ours, set); err != nil {
 		return l, err

@@ -34,6 +34,7 @@ func TestParseLaunched(t *testing.T) {
 		{kind: job.LauncherHydra, args: "-genv A=5 -ppn 2 a", rest: "-genv A=5 -ppn 2 a", want: func(l *launched) { l.ppn = 2 }},
 		{kind: job.LauncherHydra, args: "-bootstrap ssh -bootstrap-exec s -launcher-exec s -n 2 a", rest: "-bootstrap ssh -bootstrap-exec s -launcher-exec s -n 2 a", want: func(l *launched) { l.slots = 2 }},
 		{args: "--default-hostfile f -n 2 a", rest: "-n 2 a", want: func(l *launched) { l.slots = 2 }},
+		{args: "--network host --no-promote --promotion=off -n 2 a", rest: "-n 2 a", want: func(l *launched) { l.slots = 2 }},
 		{args: "a : b", err: "say with -n how many"},
 		{args: "-n 1 a : --spares 1 b", err: "holds for the whole job"},
 		{args: "-n x a", err: `"x" is not a number of processes`},

@@ -107,6 +107,7 @@ func Main(ctx context.Context, p Process, args []string) int {
 		if err != nil {
 			return p.complain(err)
 		}
+		p.printNotices(l.idle)
 		return p.run(ctx, args, l.options, spec)
 	}
 	o, err := parse(args, p.Presets)
@@ -134,10 +135,14 @@ func Main(ctx context.Context, p Process, args []string) int {
 	if err != nil {
 		return p.complain(err)
 	}
-	for _, text := range append(o.idle, crowded(&spec)...) {
+	p.printNotices(append(o.idle, crowded(&spec)...))
+	return p.run(ctx, args, o, spec)
+}
+
+func (p Process) printNotices(texts []string) {
+	for _, text := range texts {
 		_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.Name, text) // nowhere to report it
 	}
-	return p.run(ctx, args, o, spec)
 }
 
 // submit runs a job to its end.

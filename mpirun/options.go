@@ -103,7 +103,7 @@ func flag(f func(o *options)) func(*options, []string) error {
 
 // table lists the flags, in the order of the help text.
 func table() []option {
-	return slices.Concat(launchOptions(), hostOptions(), placeOptions(), outputOptions(), habits(), lamOptions())
+	return slices.Concat(launchOptions(), hostOptions(), placeOptions(), outputOptions(), habits(), retiredOptions(), lamOptions())
 }
 
 // hostOptions say where a job runs, whoever starts its ranks.
@@ -172,7 +172,7 @@ func lamOptions() []option {
 			o.onFailureSet = true
 			return word(&o.onFailure, v, job.OnFailurePause, job.OnFailureRestart, job.OnFailureAbort)
 		})},
-		{names: []string{"no-spare"}, values: []string{"wait|share|abort"}, env: "LAM_NO_SPARE", help: "when no spare is left: wait for one, run more slowly on the remaining nodes until one is free, or end with a usable checkpoint (default wait). With vxlan, share needs Linux 6.5", set: one(func(o *options, v string) error {
+		{names: []string{"no-spare"}, values: []string{"wait|share|abort"}, env: "LAM_NO_SPARE", help: "when no spare is left: wait for one, run more slowly on the remaining nodes until one is free, or end with a usable checkpoint (default wait)", set: one(func(o *options, v string) error {
 			return word(&o.noSpare, v, job.NoSpareWait, job.NoSpareShare, job.NoSpareAbort)
 		})},
 		{names: []string{"warm-spare"}, values: []string{"auto|always|never"}, env: "LAM_WARM_SPARE", help: "whether a spare loads large checkpoints into its memory, for faster recoveries and moves (default auto: unless it shares cores with ranks, as local nodes do)", set: one(func(o *options, v string) error {

@@ -85,7 +85,7 @@ func (p Process) sortLine(ctx context.Context, args []string) (l sortedLine, _ e
 	dir, inFile := p.Dir, []string(nil)
 	for mpilib.StartsWithOption(args) {
 		var w mpilib.Option
-		if w, args = mpilib.CutOption(args, anyValues); !isOurs(w, lamOptions()) {
+		if w, args = mpilib.CutOption(args, anyValues); !isOurs(w, append(lamOptions(), retiredOptions()...)) {
 			l.flags = append(l.flags, w)
 		} else if err := cmp.Or(p.checkScriptFabric(w), p.checkScriptLibrary(w)); err != nil {
 			return l, err
