@@ -277,7 +277,9 @@ func (p *Programs) tell(a *asked, e wishes.Event, still bool, patience time.Dura
 		if !failed || errors.Is(context.Cause(ctx), context.Canceled) {
 			return
 		}
-		if after.failures = texts(no.Objections, a.whose); p.cfg.Failed != nil {
+		// The callback of a stopped process runs when that goes on.
+		after.failures = texts(slices.DeleteFunc(no.Objections, func(o wishes.Objection) bool { return o.Stopped }), a.whose)
+		if len(after.failures) > 0 && p.cfg.Failed != nil {
 			p.cfg.Failed(strings.Join(after.failures, ", "))
 		}
 	}()

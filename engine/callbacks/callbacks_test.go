@@ -11,12 +11,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/process/ptrace"
 	"github.com/lampause/lampause/process/wishes"
 	"github.com/lampause/lampause/test/progtest"
 )
@@ -205,6 +207,32 @@ func TestContinueLater(t *testing.T) {
 	if <-b.last.over; len(b.said) > 0 {
 		t.Error(<-b.said)
 	}
+}
+
+func TestStoppedProgramIsNotBlamed(t *testing.T) {
+	b := with(t, time.Minute)
+	b.say("register")
+	if err := b.Prepare(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	b.wants(before)
+	whose, _ := b.Processes()
+	for pid := range whose {
+		if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
+			t.Fatal(err)
+		}
+		for !ptrace.GroupStopped(pid) {
+			time.Sleep(time.Millisecond)
+		}
+		b.Continue()
+		if failed := b.Await(t.Context()); len(failed)+len(b.said) > 0 {
+			t.Errorf("a stopped program is blamed: %q", failed)
+		}
+		if err := syscall.Kill(pid, syscall.SIGCONT); err != nil {
+			t.Fatal(err)
+		}
+	}
+	b.wants(goesOn)
 }
 
 // TestSection: who is in a critical section is named while the checkpoint waits, and when it

@@ -42,6 +42,7 @@ type Objection struct {
 	Program  string // its name
 	Callback string // the program's name for it; "" if no callback is involved
 	Why      string
+	Stopped  bool // it is late because its process is stopped
 }
 
 // String returns one line for messages.
@@ -206,6 +207,7 @@ func (p *Programs) answers(ctx context.Context, late string) error {
 		order := g.mem.Load(atOrder)
 		if !g.until(ctx, atDone, func(n uint32) bool { return n == order }) {
 			r.add(g, g.callback(), late)
+			r.Objections[len(r.Objections)-1].Stopped = ptrace.GroupStopped(g.pid)
 		} else if n := int32(g.mem.Load(atStatus)); n != 0 && g.order != 0 { //nolint:gosec // signed there
 			r.add(g, g.callback(), fmt.Sprintf("failed: it returned %d", n))
 		}
