@@ -150,6 +150,10 @@ func configureNodeNet(addr netip.Prefix, known []netip.Addr) error {
 	if err := linkUp(nodeLinkName); err != nil {
 		return err
 	}
+	groups := &net.IPNet{IP: net.IPv4(224, 0, 0, 0), Mask: net.CIDRMask(4, 32)} // a node without a gate has no default route
+	if err := netlink.RouteAdd(&netlink.Route{LinkIndex: link.Attrs().Index, Scope: netlink.SCOPE_LINK, Dst: groups}); err != nil {
+		return fmt.Errorf("route of multicasts on %s: %w", nodeLinkName, err)
+	}
 	for i, a := range known {
 		n := netlink.Neigh{LinkIndex: link.Attrs().Index, State: netlink.NUD_PERMANENT, IP: a.AsSlice(), HardwareAddr: nodeMAC(i)}
 		if err := netlink.NeighSet(&n); err != nil {

@@ -21,7 +21,7 @@ def udp(port, address="", **options):
 
 
 def open_all():
-    ears = [udp(7000), udp(7001, SUBNET), udp(7002, ADD_MEMBERSHIP=socket.inet_aton(GROUP) + own)]
+    ears = [udp(7000), udp(7001, SUBNET), udp(7002, ADD_MEMBERSHIP=socket.inet_aton(GROUP) + (own if rank else bytes(4)))]
     return ears, udp(0, MULTICAST_IF=own), udp(0, MULTICAST_IF=own, MULTICAST_LOOP=0), udp(0, MULTICAST_IF=own, MULTICAST_TTL=0)
 
 
