@@ -23,7 +23,8 @@ Jobs are identified by PBS_JOBID, LSB_JOBID, JOB_ID, OAR_JOB_ID or COBALT_JOBID,
 LAM_BATCH_JOB.
 
 Outside a batch job, SIGTERM checkpoints the program and ends the command with 75. Run
-the same command again to resume.`
+the same command again to resume. As long as that checkpoint fails, the program runs on
+and lam tries again; SIGKILL ends both.`
 
 func newBatch(in *cmdline.Invocation) *cobra.Command {
 	r := &runner{Invocation: in}

@@ -29,7 +29,7 @@ func (b Jobs) Resume(cmd *cobra.Command, args []string, inCluster func(word stri
 	c, err := parser.Parse(ctx, args)
 	operands := slices.DeleteFunc(slices.Clone(c.Script), func(word string) bool { return word == "--" })
 	if err != nil || len(operands) == 0 {
-		return cmdline.Usage("missing JOB: lam resume JOB [OPTIONS]")
+		return cmdline.Usage("missing JOB, or a mistyped option has taken it for its value: lam resume JOB [OPTIONS]")
 	}
 	word := operands[0]
 	rest := slices.Concat(args[:len(args)-len(c.Script)], operands[1:])

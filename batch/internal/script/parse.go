@@ -54,7 +54,7 @@ func (p Parser) Parse(ctx context.Context, args []string) (c Command, _ error) {
 		}
 	}
 	if c.Script = operands; missing != "" {
-		return c, fmt.Errorf("option %s needs a value", missing)
+		return c, fmt.Errorf("option %s needs a value, or is unknown", missing)
 	}
 	return c, nil
 }

@@ -55,7 +55,7 @@ func (*Scheduler) FindScript(options system.Options, operands []string) (system.
 	case len(operands) > 0 && operands[0] == ":":
 		return system.Source{}, errHeterogeneous
 	case len(operands) > 0:
-		return system.Source{Path: cmp.Or(findScript(operands[0]), operands[0]), Args: operands[1:]}, nil
+		return system.Source{Path: cmp.Or(findScript(operands[0]), operands[0], "."), Args: operands[1:]}, nil // an empty name is no file either
 	case wraps: // the command is in line 4, as in sbatch's own script
 		return system.Source{Command: "#!/bin/sh\n\n\n" + command, Name: "wrap"}, nil
 	}
