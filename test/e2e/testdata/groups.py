@@ -26,15 +26,16 @@ def open_all():
 
 
 def meet(text=""):
-    print(text, file=line, flush=True)
-    return line.readline()
+    line.write(text.encode() + b"\n")  # in text mode, that would discard what was read ahead
+    line.flush()
+    return line.readline().decode()
 
 
 if rank == 0:
-    line = socket.create_server(("", 7020)).accept()[0].makefile("rw")
+    line = socket.create_server(("", 7020)).accept()[0].makefile("rwb")
 while rank == 1:
     try:
-        line = socket.create_connection((nodes[0], 7020)).makefile("rw")
+        line = socket.create_connection((nodes[0], 7020)).makefile("rwb")
         break
     except ConnectionRefusedError:
         time.sleep(0.05)
