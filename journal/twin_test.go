@@ -31,7 +31,7 @@ type twinCall struct {
 }
 
 func (c *caller) do(k twinCall) string {
-	fd, err := -1, error(record.ErrOutside)
+	fd, err := -1, record.ErrOutside
 	if c.j != nil {
 		fd, err = k.noted(c)
 	}
