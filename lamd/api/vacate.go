@@ -15,15 +15,18 @@ import (
 )
 
 // vacate ends a job with a checkpoint, which ?to=DIR stores in a shared directory first. A client that has lost
-// the answer to that repeats the request with ?again=1.
+// the answer repeats the request with ?again=1.
 func (a *API) vacate(r *http.Request) (any, error) {
 	_, j, err := a.find(r)
 	if err != nil {
 		return nil, err
 	}
-	dir := r.URL.Query().Get("to")
+	dir, again := r.URL.Query().Get("to"), r.URL.Query().Get("again") == "1"
 	if dir == "" {
 		done, err := a.verb(conduct.Verb{Kind: conduct.VerbVacate})(r)
+		if now := a.cfg.State().Jobs[j.ID]; again && now != nil && isVacated(now) {
+			err = nil
+		}
 		if err == nil {
 			a.awaitStop(r.Context(), j.ID)
 		}
@@ -40,7 +43,7 @@ func (a *API) vacate(r *http.Request) (any, error) {
 		_, _ = a.cfg.Lead.Verb(ctx, conduct.Verb{Job: j.ID, Kind: conduct.VerbResume}) // a new leader continues it, too
 	}
 	if err != nil {
-		if done = vacatedTo(j, dir); done.Epoch == 0 || r.URL.Query().Get("again") != "1" {
+		if done = vacatedTo(j, dir); done.Epoch == 0 || !again {
 			return nil, a.unavailableIfDeposed(term, err)
 		}
 	}
@@ -67,10 +70,13 @@ func vacateReason(dir string, e job.Epoch) string {
 	return fmt.Sprintf("vacated; `lam restart %s` goes on from epoch %d", dir, e)
 }
 
+func isVacated(j *scheduler.Job) bool {
+	return j.State.Final() && !j.Own && j.ExitCode != nil && *j.ExitCode == job.ExitCheckpoint
+}
+
 // vacatedTo returns the checkpoint with which storeAndEnd has ended a job; epoch 0 if it has not.
 func vacatedTo(j *scheduler.Job, dir string) (done control.Checkpointed) {
-	vacated := j.State.Final() && !j.Own && j.ExitCode != nil && *j.ExitCode == job.ExitCheckpoint
-	if !vacated || j.Shared == nil || j.Shared.Dir != dir || len(j.Epochs) == 0 {
+	if !isVacated(j) || j.Shared == nil || j.Shared.Dir != dir || len(j.Epochs) == 0 {
 		return done
 	}
 	for _, e := range j.Shared.Epochs {

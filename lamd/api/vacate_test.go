@@ -101,6 +101,42 @@ func TestVacateSurvivesAChangeOfLeader(t *testing.T) {
 	}
 }
 
+// losesAnswer is a conductor that ends the job with code, and whose answer to that is lost.
+type losesAnswer struct {
+	leads
+	w    *world
+	code int
+}
+
+func (l losesAnswer) Verb(context.Context, conduct.Verb) (conduct.Answer, error) {
+	if l.w.state().Jobs[7].State.Final() {
+		return conduct.Answer{}, apierror.New(apierror.Refused, "job 7 is not running")
+	}
+	l.w.change(func(_ *scheduler.State, j *scheduler.Job) {
+		j.State, j.ExitCode, j.Retired = job.Failed, &l.code, true
+	})
+	panic(http.ErrAbortHandler)
+}
+
+func TestVacateSurvivesALostAnswer(t *testing.T) {
+	for code, vacated := range map[int]bool{job.ExitCheckpoint: true, 130: false} {
+		w := newWorld()
+		w.change(func(_ *scheduler.State, j *scheduler.Job) { j.Spec.UID = uint32(os.Getuid()) })
+		a := w.api(t, nil)
+		a.cfg.Lead = losesAnswer{leads: 1, w: w, code: code}
+		client := serve(t, a).client
+		if _, err := client.Jobs(t.Context()); err != nil { // waits for the socket
+			t.Fatal(err)
+		}
+		if err := client.Do(t.Context(), 7, control.Vacate); (err == nil) != vacated {
+			t.Errorf("the job ended with %d: %v", code, err)
+		}
+		if err := client.Do(t.Context(), 7, control.Vacate); err == nil {
+			t.Errorf("a new request for a job that ended with %d succeeds", code)
+		}
+	}
+}
+
 func TestDrainSurvivesAChangeOfLeader(t *testing.T) {
 	a := newWorld().api(t, nil)
 	f := &faultyVacate{leads: 1, step: "apply", err: &scheduler.ErrNotLeader{}}

@@ -170,7 +170,7 @@ const (
 func (c *Client) Do(ctx context.Context, id job.ID, v Verb) error {
 	r := request{method: http.MethodPost, path: jobPath(id, "/"+string(v)), again: true, silence: answerTimeout}
 	if v == Vacate { // a checkpoint comes first
-		r.silence = 0
+		r.silence, r.againPath = 0, r.path+"?again=1"
 	}
 	return c.call(ctx, r, nil)
 }

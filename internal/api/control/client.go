@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -77,6 +78,7 @@ type request struct {
 	body         []byte
 	key          string // makes a submission one, however often it arrives
 	again        bool
+	againPath    string        // replaces path after the first attempt, unless empty
 	silence      time.Duration // how long lamd may say nothing; 0: as long as ctx allows
 	patient      bool          // a lamd that hangs, or has no leader, is waited for as long as ctx allows
 	stream       bool          // the answer is read by the caller, while it comes
@@ -142,6 +144,7 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 		if err := t.failed(err, c); err != nil {
 			return nil, err
 		}
+		r.path = cmp.Or(r.againPath, r.path)
 		if !wait.Sleep(ctx, retryPause) {
 			return nil, context.Cause(ctx)
 		}
@@ -268,6 +271,7 @@ func (c *Client) round(ctx context.Context, r request) (*http.Response, error) {
 		if tells(err) >= tells(last) {
 			last = err
 		}
+		r.path = cmp.Or(r.againPath, r.path)
 	}
 	return nil, last
 }
