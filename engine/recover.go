@@ -8,6 +8,7 @@ import (
 	"github.com/lampause/lampause/engine/restart"
 	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/intercept/view/times"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause"
 	"github.com/lampause/lampause/process/wishes"
@@ -36,7 +37,7 @@ func (s *Session) Rollback(ctx context.Context, e job.Epoch, generation uint64) 
 		return r, err
 	}
 	s.event = wishes.RolledBack
-	renumbered, err := s.cfg.Identities(ctx, s.frozenPod(), undo.Return{Record: r.Identities, Epoch: e})
+	renumbered, err := s.cfg.Identities(ctx, s.frozenPod(), undo.Return{Record: r.Identities, Times: r.Times, Epoch: e})
 	if err != nil {
 		ranks, _, unknown := s.cfg.Ranks()
 		for _, lost := range ranks {
@@ -62,8 +63,8 @@ func (s *Session) Restore(ctx context.Context, built *restart.Pod, m *image.Mani
 	if err := s.cfg.Journal.StopWritesAgain(ctx, pod); err != nil {
 		return nil, err
 	}
-	renumbered, err := s.cfg.Identities(ctx, pod, undo.Return{Record: m.Identities, Epoch: m.Epoch, Rebuilt: true})
-	return append(built.Notes(), renumbered...), err
+	renumbered, err := s.cfg.Identities(ctx, pod, undo.Return{Record: m.Identities, Times: m.Times, Epoch: m.Epoch, Rebuilt: true})
+	return slices.Concat(built.Notes(), renumbered, noteOpenStatFiles(m)), err
 }
 
 // Restored reports whether processes wait for Release or Discard after a Restore.
@@ -96,4 +97,14 @@ func (s *Session) Release(ctx context.Context, stopped bool) (*pause.Report, err
 		return s.Pod.ReleaseStopped(ctx)
 	}
 	return s.Pod.Release(ctx)
+}
+
+// noteOpenStatFiles names the files in /proc that were open at a checkpoint, and so show the times of the new processes.
+func noteOpenStatFiles(m *image.Manifest) (notes []job.Note) {
+	for i := range m.Descriptions {
+		if path := m.Descriptions[i].Path; times.IsStatFile(path) {
+			notes = append(notes, job.Notef(job.NoteState, "%s was open at the checkpoint, and shows times that began anew at the restart: check what the program derives from them", path))
+		}
+	}
+	return notes
 }

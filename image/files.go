@@ -61,17 +61,17 @@ type FileStamp struct {
 	Append  bool   `json:"append,omitempty"` // every descriptor for writing had O_APPEND
 }
 
-// Files up to wholeFile bytes are hashed whole. For longer files, both ends and samples in between
+// Files up to WholeFile bytes are hashed whole. For longer files, both ends and samples in between
 // are hashed: about 400 KB, whatever the length.
 const (
-	wholeFile   = 4 << 20
+	WholeFile   = 4 << 20
 	sampleEnds  = 64 << 10
 	sampleSize  = 4 << 10
 	sampleCount = 62
 )
 
 // SummedWhole is the largest size of which SumFile reads every byte.
-const SummedWhole = wholeFile
+const SummedWhole = WholeFile
 
 // errNotCached: the contents would have to be fetched from a disk.
 var errNotCached = errors.New("contents are not in memory")
@@ -99,7 +99,7 @@ func SumFile(fd int, size int64, cached bool) (uint64, error) {
 		}
 		return nil
 	}
-	if size <= wholeFile {
+	if size <= WholeFile {
 		err := feed(0, size)
 		return h.Sum64(), err
 	}
@@ -151,7 +151,7 @@ func (f *FileState) Overwritten(fd int) (job.Note, error) {
 	case !f.Stamp.Summed && f.Stamp.Append:
 		return job.Note{}, nil // nothing else could be done through those descriptors
 	case !f.Stamp.Summed:
-		return job.Notef(job.NoteDoubt, "it was written; whether only at its end is not known"), nil
+		return job.Notef(job.NoteFile, "it was written; whether only at its end is not known"), nil
 	}
 	sum, err := SumFile(fd, f.Size, false)
 	if err != nil || sum == f.Stamp.Sum {

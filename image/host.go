@@ -15,7 +15,7 @@ import (
 
 // Host is what a machine must offer so that an image can be restarted there.
 type Host struct {
-	Kernel   string   `json:"kernel"`  // release, for people
+	Kernel   string   `json:"kernel"`  // release
 	Machine  string   `json:"machine"` // "x86_64"
 	PageSize int      `json:"page_size"`
 	CPU      []string `json:"cpu"`                 // features that programs may choose their code by; sorted

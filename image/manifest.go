@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lampause/lampause/internal/files/fileid"
+	"github.com/lampause/lampause/internal/kernel/tasktime"
 	"github.com/lampause/lampause/job"
 )
 
@@ -51,8 +52,16 @@ type Manifest struct {
 	Tails        map[string]uint64   `json:"tails"` // XXH3 of their trailers, which cover all of them; set by Writer.Commit
 
 	Identities *fileid.Record `json:"identities,omitempty"` // of files; nil in older images
+	Times      tasktime.Table `json:"times,omitempty"`      // as the processes saw them; likewise
 
 	NextPID int `json:"next_pid,omitempty"` // where the pid namespace went on giving out ids; 0: not known
+}
+
+// MayLackPages reports whether a release up to 0.2 has written the image with write protection, from Linux 6.7 on.
+func (m *Manifest) MayLackPages() bool {
+	var major, minor int
+	_, err := fmt.Sscanf(m.Host.Kernel, "%d.%d", &major, &minor)
+	return m.Version <= 3 && (err != nil || major > 6 || major == 6 && minor >= 7)
 }
 
 // StdioCount is how many bytes a rank had written to one of its output
@@ -147,8 +156,12 @@ type Place struct {
 	Size    int64     `json:"size,omitempty"`     // of those, in bytes
 	Times   *[2]int64 `json:"times_ns,omitempty"` // of access and modification
 	Created bool      `json:"created,omitempty"`  // the job made or wrote it, in a directory that is not private
+	Links   uint64    `json:"links,omitempty"`    // of a regular file that has several names
 	Whole   bool      `json:"whole,omitempty"`    // it also made all entries of this directory
 	ID      string    `json:"id,omitempty"`       // tells a directory from one with its path on another node
+	Lacks   string    `json:"lacks,omitempty"`    // why it cannot be made again as it was
+
+	Attributes map[string][]byte `json:"attributes,omitempty"` // extended ones, of the class user
 }
 
 // ProcessFile returns the name of the page file that epoch e wrote of process

@@ -20,6 +20,8 @@ type backend interface {
 	prepareProcess() (first []unix.SockFilter, attach func(pid int) error)
 	// next waits for a call.
 	next(c *kernel.Announced) (*listener, error)
+	// hasCalls reports whether next would not wait. Only the worker whose turn it is asks.
+	hasCalls() bool
 
 	// heirs lists the processes that may still make calls, or returns nil if one cannot get a further filter.
 	heirs() []process
@@ -35,6 +37,7 @@ type backend interface {
 	giveFD(c *Call, fd int, cloexec bool)
 	openInRange(c *Call, o Opening) bool
 	redirect(c *Call, family int, to netip.AddrPort)
+	continueAndAmend(c *Call, amend func(result int))
 	mustYield(c *Call) bool
 	yield(c *Call, result unix.Errno)
 	awaitInput(c *Call, number int, limit time.Duration, expired unix.Errno) bool

@@ -20,6 +20,8 @@ func (c *Call) GiveFD(fd int, cloexec bool) { c.layer.backend.giveFD(c, fd, cloe
 type Opening struct {
 	First, Last int // the numbers
 	CloseOnExec bool
+	// Substitutes says that Open returns another file than the call would.
+	Substitutes bool
 	// Open makes the call in init, unless the caller is made to. Free then chooses the number, or returns -1.
 	Open func() (int, error)
 	Free func(*Call) int

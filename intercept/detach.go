@@ -22,10 +22,17 @@ func (c *Call) Detach() *Call {
 
 // Close releases a call that has ended. Handlers close only the result of Detach.
 func (c *Call) Close() {
-	for _, fd := range c.Thread.opened {
+	c.Thread.CloseFound()
+	c.layer.answering.Add(-1)
+}
+
+// CloseFound closes the descriptors that lookups have returned. Done before the answer, that lets the caller unmount
+// their file system at once.
+func (t *Thread) CloseFound() {
+	for _, fd := range t.opened {
 		_ = unix.Close(fd) // O_PATH
 	}
-	c.layer.answering.Add(-1)
+	t.opened = t.opened[:0]
 }
 
 // MustYield reports whether the caller has left its call, or has to because a signal or a checkpoint is pending.

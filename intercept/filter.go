@@ -12,14 +12,10 @@ import (
 const (
 	dataNR   = 0
 	dataArch = 4
-	dataPC   = 8
 	dataArgs = 16
 )
 
 func (t Test) offset() int {
-	if t.arg == callerRange {
-		return dataPC + 4
-	}
 	return dataArgs + 8*t.arg
 }
 

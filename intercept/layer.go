@@ -62,7 +62,7 @@ type Layer struct {
 // Precondition: the process is pid 1, and reaps by Reap alone; the goroutine is locked to its thread.
 // Expected errors: those of kernel.Announce, where listeners are forbidden.
 func (l *Layer) Start(cfg Config) (err error) {
-	l.cfg, l.starter, l.turns = cfg, unix.Gettid(), newTurns()
+	l.cfg, l.starter, l.turns = cfg, unix.Gettid(), newTurns(l.hire)
 	if l.heirs, err = inherited(); err != nil {
 		return err
 	}
@@ -74,10 +74,14 @@ func (l *Layer) Start(cfg Config) (err error) {
 	begin := make(chan struct{})
 	defer close(begin)
 	ready := make(chan error)
-	for range workers {
-		go l.work(ready, begin) // ends with the process
+	for range firstWorkers {
+		go l.work(func(err error) bool { // ends with the process
+			ready <- err
+			<-begin
+			return l.Active()
+		})
 	}
-	for range workers {
+	for range firstWorkers {
 		err = errors.Join(err, <-ready)
 	}
 	if err != nil {
@@ -104,6 +108,9 @@ func (l *Layer) Tried() bool { return l.turns != nil }
 
 // Active reports whether Start has succeeded.
 func (l *Layer) Active() bool { return l.backend != nil }
+
+// AnnouncesExec reports whether handlers can get execve(2). If not, Config.Editor gets every new program.
+func (l *Layer) AnnouncesExec() bool { return !l.backend.omits(On(unix.SYS_EXECVE)) }
 
 // Reap returns the next child of init that has ended; it is a pid1.Reaper.
 func (l *Layer) Reap() (pid int, status unix.WaitStatus, err error) { return l.tracer.Reap() }

@@ -69,11 +69,6 @@ func (t *Thread) lookUpAtOnce(dir int, name string, follow bool) (fd int, err er
 	return fd, err
 }
 
-// StatFD is statx(2) of a descriptor of the thread.
-func (t *Thread) StatFD(number, flags, mask int, st *unix.Statx_t) error {
-	return t.InTable(func(dir int) error { return unix.Statx(dir, strconv.Itoa(number), flags, mask, st) })
-}
-
 // maxLinks is how many links a name may lead through; path_resolution(7) has 40.
 const maxLinks = 40
 

@@ -78,6 +78,11 @@ func (s *notifyBackend) next(c *kernel.Announced) (*listener, error) {
 	}
 }
 
+func (s *notifyBackend) hasCalls() bool {
+	_, _ = unix.Poll(s.polled, 0) // then it has none
+	return slices.ContainsFunc(s.polled, func(p unix.PollFd) bool { return p.Revents&unix.POLLIN != 0 })
+}
+
 // ready returns the listener to receive from. Unlike epoll(7), poll(2) wakes the worker on the caller's processor.
 func (s *notifyBackend) ready() *listener {
 	for len(s.all) > 1 {

@@ -160,6 +160,15 @@ func beginConnect(fd, flags int, to unix.Sockaddr) (bool, error) {
 	return errors.Is(err, unix.EINPROGRESS) || errors.Is(err, unix.EALREADY), errors.Join(err, back)
 }
 
+func (s *notifyBackend) continueAndAmend(c *Call, amend func(result int)) {
+	if c.hold = s.layer.tracer.Claim(c.calls, &c.Announced); c.hold != nil {
+		c.hold.Observe(amend)
+	}
+	if c.Waits() {
+		c.Continue()
+	}
+}
+
 func (*notifyBackend) mustYield(c *Call) bool {
 	if c.calls.Interruptible() {
 		return false

@@ -117,9 +117,12 @@ func (t *Thread) descriptors() (n int64, err error) {
 	return n, err
 }
 
-// FreeWatched returns the lowest free number whose writes are announced. It returns none if there is no such number,
+// FreeWatched returns the lowest free number whose writes are announced, as FindFree does.
+func (t *Thread) FreeWatched() int { return t.FindFree(FirstWatched, LastWatched) }
+
+// FindFree returns the lowest free descriptor number of a range. It returns -1 if there is no such number,
 // or a standard stream is closed: programs reopen those by taking the lowest number.
-func (t *Thread) FreeWatched() int {
+func (t *Thread) FindFree(first, last int) int {
 	number := none
 	_ = t.InTable(func(dir int) error { // else there is none
 		taken := func(n int) error {
@@ -129,7 +132,7 @@ func (t *Thread) FreeWatched() int {
 		if err := errors.Join(taken(0), taken(1), taken(2)); err != nil {
 			return err
 		}
-		for n := FirstWatched; n <= LastWatched && number == none; n++ {
+		for n := first; n <= last && number == none; n++ {
 			if errors.Is(taken(n), unix.ENOENT) {
 				number = n
 			}

@@ -56,6 +56,8 @@ func (t *ptraceBackend) next(c *kernel.Announced) (*listener, error) {
 	return t.byFilter[i], err
 }
 
+func (t *ptraceBackend) hasCalls() bool { return t.IsQueued() }
+
 func (t *ptraceBackend) actionFor(n numbers) (uint32, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

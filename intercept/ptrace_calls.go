@@ -17,7 +17,7 @@ import (
 
 // openInRange has the caller make its call, and move the descriptor.
 func (t *ptraceBackend) openInRange(c *Call, o Opening) bool {
-	fd, err := t.Make(c.ID, uint64(c.NR), c.Args[:]...)
+	fd, err := t.open(c, o)
 	if o.Made != nil {
 		o.Made()
 	}
@@ -42,6 +42,21 @@ func (t *ptraceBackend) openInRange(c *Call, o Opening) bool {
 	c.Return(fd, 0)
 	return true
 }
+
+// open returns the caller's new descriptor.
+func (t *ptraceBackend) open(c *Call, o Opening) (int, error) {
+	if !o.Substitutes {
+		return t.Make(c.ID, uint64(c.NR), c.Args[:]...)
+	}
+	fd, err := o.Open()
+	if err != nil {
+		return none, err
+	}
+	defer unix.Close(fd) //nolint:errcheck // the caller has its copy
+	return tracee{c, t.Calls}.receiveFD(fd, o.CloseOnExec)
+}
+
+func (t *ptraceBackend) continueAndAmend(c *Call, amend func(result int)) { t.Observe(c.ID, amend) }
 
 // holdsRecordLock reports whether a thread may have a lock on the file behind fd, through another descriptor.
 func holdsRecordLock(tid, fd int) bool {

@@ -124,12 +124,12 @@ func (c *Call) ContinueFor(f Follower) {
 	f.Continued()
 }
 
-// Amend lets the caller make the call with another value of one argument, which stays in its register. Under a
-// debugger the call continues as it is.
+// ContinueAndAmend lets the caller make the call itself, which may block. If that succeeds, amend can change the caller's
+// memory before it goes on, through a Call that serves only for Read and Write. amend must not wait for a file server.
+// Under a debugger it is not called.
 //
 // Precondition: neither Commit nor EnsureProgress.
-func (c *Call) Amend(arg int, value uint64) {
-	if !c.layer.tracer.Amend(c.calls, &c.Announced, arg, value) {
-		c.Continue()
-	}
+func (c *Call) ContinueAndAmend(amend func(c *Call, result int)) {
+	later := &Call{Announced: c.Announced, Thread: Thread{ID: c.Thread.ID}}
+	c.layer.backend.continueAndAmend(c, func(result int) { amend(later, result) })
 }

@@ -50,17 +50,8 @@ func AtLeast(arg int, k uint32) Test { return Test{arg, unix.BPF_JGE, k, true} }
 // AtMost holds if an argument is k or less.
 func AtMost(arg int, k uint32) Test { return Test{arg, unix.BPF_JGT, k, false} }
 
-// From holds if the address of the call's instruction has this upper half.
-func From(upper uint32) Test { return Is(callerRange, upper) }
-
-// callerRange, in place of an argument, is the upper half of the address of the call.
-const callerRange = -1
-
-// holds evaluates the test as the filter does, for a call from any address.
+// holds evaluates the test as the filter does.
 func (t Test) holds(args [6]uint64) bool {
-	if t.arg == callerRange {
-		return true
-	}
 	v := uint32(args[t.arg]) //nolint:gosec // the lower half
 	switch t.op {
 	case unix.BPF_JEQ:
@@ -73,7 +64,7 @@ func (t Test) holds(args [6]uint64) bool {
 	return (v&t.k != 0) == t.want
 }
 
-// Holds reports whether the rule's tests hold for the arguments of a call from any address.
+// Holds reports whether the rule's tests hold for the arguments of a call.
 func (r Rule) Holds(args [6]uint64) bool {
 	return !slices.ContainsFunc(r.tests, func(t Test) bool { return !t.holds(args) })
 }

@@ -4,15 +4,12 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
-
-// workers is how many calls are answered at a time. A program that has a large file copied before
-// its first change occupies a worker for seconds.
-const workers = 8
 
 // worker answers calls, on a thread of its own.
 type worker struct {
@@ -67,13 +64,11 @@ func viewOf(tid int) (v view, err error) {
 	return view{space: space.Ino, dev: root.Dev, root: root.Ino}, err
 }
 
-// work answers calls on a thread of its own.
-func (l *Layer) work(ready chan<- error, begin <-chan struct{}) {
+// work answers calls on a thread of its own, once ready has accepted the result of preparing that.
+func (l *Layer) work(ready func(error) bool) {
 	runtime.LockOSThread() // for ever: the thread ends with the goroutine
 	w, c := &worker{peeks: peeks{}}, new(Call)
-	ready <- w.prepare(l.heirs)
-	<-begin
-	if !l.Active() {
+	if !ready(w.prepare(l.heirs)) {
 		return
 	}
 	for {
@@ -87,12 +82,17 @@ func (l *Layer) work(ready chan<- error, begin <-chan struct{}) {
 			}
 			l.answering.Add(1)
 			c.Thread.ID, c.PassesFDs = int(c.TID), c.calls.seccomp != nil && !c.calls.Interruptible()
-			turn := l.turns.received()
+			turn, begin := l.turns.received(c.TID, l.backend.hasCalls), time.Now()
 			l.dispatch(c)
 			c.Close()
-			mine = l.turns.answered(turn)
+			mine = l.turns.answered(turn, time.Since(begin))
 		}
 	}
+}
+
+// hire starts a further worker. If that lacks descriptors, the others go on without it.
+func (l *Layer) hire() {
+	go l.work(func(err error) bool { return err == nil }) // ends with the process
 }
 
 // dispatch offers a call to the handlers. If one panics, the call is reported and left to the kernel: the end of init

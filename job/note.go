@@ -11,16 +11,14 @@ type NoteKind string
 // The kinds, worst first.
 const (
 	NoteOverrun     NoteKind = "overrun"     // see Overrun; it was not undone, and the job does not end with 0
-	NoteState       NoteKind = "state"       // a process differs from its image although it was restored, and the job does not end with 0
+	NoteState       NoteKind = "state"       // a process is not as at the checkpoint, or has missed an event, and the job does not end with 0
 	NoteLock        NoteKind = "lock"        // another program got a file lock of the job while its ranks moved, and the job does not end with 0
 	NoteDirectory   NoteKind = "directory"   // the files of the job's own directories did not go back: the result may be wrong
 	NoteOutput      NoteKind = "output"      // output was lost or repeated
-	NoteFile        NoteKind = "file"        // a file is not as it was
+	NoteFile        NoteKind = "file"        // a file is not as it was, or may not be
 	NoteOverwritten NoteKind = "overwritten" // the same, and a journal of its directory would have put it back
-	NoteDoubt       NoteKind = "doubt"       // it is not known whether a file is as it was
-	NoteCallback    NoteKind = "callback"    // a callback of the program failed
-	NoteStartTime   NoteKind = "start-time"  // a program that compares start times may take its restarted children for dead
-	NoteAttribute   NoteKind = "attribute"   // a priority, a binding or a clock is not as it was
+	NoteCallback    NoteKind = "callback"    // a callback of the program failed, and the job does not end with 0
+	NoteAttribute   NoteKind = "attribute"   // a priority, a binding or a limit is not as it was; the result is that of an undisturbed run
 	NoteInfo        NoteKind = "info"        // worth knowing, and the result is that of an undisturbed run
 	NoteMore        NoteKind = "more"        // stands for notes that were dropped
 )
@@ -32,10 +30,8 @@ func (k NoteKind) Severity() int {
 		return 0
 	case NoteAttribute, NoteInfo:
 		return 1
-	case NoteCallback, NoteStartTime:
+	case NoteCallback:
 		return 2
-	case NoteDoubt:
-		return 3
 	case NoteFile, NoteOverwritten, NoteOutput:
 		return 4
 	case NoteDirectory:

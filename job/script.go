@@ -10,7 +10,8 @@ import (
 type Script struct {
 	Input      string `json:"input,omitempty"`       // file that it reads in place of the job's standard input
 	JoinOutput bool   `json:"join_output,omitempty"` // its standard error is its standard output, which keeps their order
-	// Outputs are the base names of the files that get its output. They are up to date whenever it opens them.
+	// Outputs are the files that get its standard output and error; "" for what is no file. They are up to date whenever it
+	// opens them. Releases up to 0.5 have stored base names.
 	Outputs []string `json:"outputs,omitempty"`
 	// Covers are pairs of paths: every pod shows the first file in the place of the second.
 	Covers []string `json:"covers,omitempty"`
@@ -23,7 +24,7 @@ type Script struct {
 // MarshalJSON implements json.Marshaler.
 func (s Script) MarshalJSON() ([]byte, error) {
 	type plain Script
-	s.Input, s.Covers, s.Masked = toText(s.Input), toTexts(s.Covers), toTexts(s.Masked)
+	s.Input, s.Outputs, s.Covers, s.Masked = toText(s.Input), toTexts(s.Outputs), toTexts(s.Covers), toTexts(s.Masked)
 	return json.Marshal(plain(s))
 }
 
@@ -33,5 +34,5 @@ func (s *Script) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, (*plain)(s)); err != nil {
 		return err
 	}
-	return decode(new(string), &s.Input, s.Covers, s.Masked)
+	return decode(new(string), &s.Input, s.Outputs, s.Covers, s.Masked)
 }

@@ -134,28 +134,7 @@ type Spec struct {
 	FilesExempt     []string `json:"files_exempt,omitempty"`            // patterns for Exempt: never rolled back, and never reported
 	FilesAsideLimit int64    `json:"files_aside_limit_bytes,omitempty"` // budget for what rollbacks set aside, 0 = the default
 
-	StartFiles []StartFile `json:"start_files,omitempty"` // compared before the job starts again without a checkpoint
-	StartDir   *StartDir   `json:"start_dir,omitempty"`   // likewise, but a change counts only if the job then reads that file
-
 	OldPrograms []string `json:"old_programs,omitempty"` // directories with earlier builds of lampause; set by a restart
-}
-
-// StartDir holds files of the working directory as they were when the job was submitted.
-type StartDir struct {
-	Path    string      `json:"path"` // absolute
-	Ino     uint64      `json:"ino"`  // tells it from a node's own directory at that path
-	Files   []StartFile `json:"files"`
-	Changed []string    `json:"changed,omitempty"` // if an earlier run of a batch job recorded them: those that differ in this run
-}
-
-// StartFile identifies a program, library or input as it was when its job was submitted.
-type StartFile struct {
-	Path    string `json:"path"` // absolute
-	Size    int64  `json:"size_bytes"`
-	Written int64  `json:"written_ns"`        // modification time
-	Sum     string `json:"sum"`               // XXH3, in hexadecimal
-	Sampled bool   `json:"sampled,omitempty"` // Sum covers only parts of it
-	Code    bool   `json:"code,omitempty"`    // a program, script or library
 }
 
 // Program is what some ranks of a job run. The fields are those of Spec.

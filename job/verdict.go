@@ -12,7 +12,7 @@ func Findings(policy FilePolicy, notes []Note) []Note {
 	var found []Note
 	for _, n := range notes {
 		switch n.Kind {
-		case NoteDoubt, NoteCallback, NoteStartTime, NoteAttribute, NoteInfo, NoteMore:
+		case NoteAttribute, NoteInfo, NoteMore:
 		case NoteDirectory, NoteFile, NoteOverwritten:
 			if policy == FilesUndo {
 				found = append(found, n)

@@ -41,6 +41,10 @@ func playVolume(ctx context.Context, v *record.Volume, r playback.Rollback, to j
 		return leaveVolume(v, to)
 	}
 	defer v.Forget()
+	if err := r.OweReadings(to); err != nil {
+		return nil, err
+	}
+	doubts := checkBoot(v, to)
 	overruns, _ := v.Late.Overruns() // those that cannot be read stay
 	if notes, err = r.Run(ctx, mark, to); err == nil {
 		if len(notes) == 0 { // else what was overrun may be among the files that stay
@@ -48,7 +52,16 @@ func playVolume(ctx context.Context, v *record.Volume, r playback.Rollback, to j
 		}
 		_ = unix.Symlinkat("-", v.Store.Place.FD, v.Claim+store.PlayedSuffix) // without it a node frees room only after its next change
 	}
-	return notes, err
+	return append(notes, doubts...), err
+}
+
+// checkBoot returns a finding if the job was changing files of a local disk when its machine went down.
+func checkBoot(v *record.Volume, to job.Epoch) []job.Note {
+	if !v.Store.MarkBoot() || !v.Late.KnowsFiles(to) || v.Store.IsStopped() {
+		return nil
+	}
+	return []job.Note{job.Notef(job.NoteDirectory, "the machine went down while the job changed files in %s: if it lost power, "+
+		"some changes may not have been rolled back; check the result, or work on a file server", v.Store.Dirs()[0])}
 }
 
 // leaveVolume drops the journals of a former life of the job, whose epoch numbers differ from those it has

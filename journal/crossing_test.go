@@ -15,7 +15,6 @@ import (
 	"github.com/lampause/lampause/internal/files/aside"
 	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/journal/internal/record"
-	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
 const privateTemp = "lam-0123abcd"
@@ -87,7 +86,7 @@ func TestInputsMovedToTemporarySpace(t *testing.T) {
 		"moved back": {work, back}, "moved back and wiped": {work, back, wipe},
 		"a later epoch": {next, work}, "back in a later epoch": {work, next, back}, "wiped after a later epoch": {work, next, back, wipe},
 	} {
-		for i, base := range []string{privateTemp, privateTemp, ".cache", ".cache"} {
+		for i, base := range []string{privateTemp, privateTemp} {
 			t.Run(name+"/"+base, func(t *testing.T) {
 				r, temp := withTemp(t, base, i%2 == 0)
 				r.begin(1)
@@ -95,8 +94,8 @@ func TestInputsMovedToTemporarySpace(t *testing.T) {
 				for _, claim := range []string{"a", "b"} {
 					r.move(r.at("in").Name, temp("in"))
 					r.move(r.at("file").Name, temp("file"))
-					if f, err := vfs.Look(unix.AT_FDCWD, temp("file")); err != nil || !f.Last() {
-						t.Errorf("the program sees %d names: %v", f.Stat.Nlink, err)
+					if n := countLinks(t, r.j, temp("file")); n != 1 {
+						t.Errorf("the program sees %d names", n)
 					}
 					for _, step := range story {
 						step(r, temp)
@@ -114,7 +113,7 @@ func TestResultsMovedFromTemporarySpace(t *testing.T) {
 		base     string
 		wiped    bool
 		setAside int
-	}{{privateTemp, false, 3}, {privateTemp, true, 3}, {".cache", false, 1}, {".cache", true, 3}} {
+	}{{privateTemp, false, 3}, {privateTemp, true, 3}} {
 		r, temp := withTemp(t, c.base, c.wiped)
 		r.ok(os.WriteFile(temp("log"), []byte("result"), 0o644))
 		r.begin(1)
@@ -225,23 +224,38 @@ func TestOtherNameInTemporarySpace(t *testing.T) {
 		want := snapshot(t, r.dir)
 		r.ok(r.j.Link(r.at("input"), At{Dir: unix.AT_FDCWD, Name: temp("input")}, 0))
 		r.unlink("input")
-		if f, err := vfs.Look(unix.AT_FDCWD, temp("input")); err != nil || f.Last() != (copied == 0) {
-			t.Errorf("the program sees %d names: %v", f.Stat.Nlink, err)
+		if n := countLinks(t, r.j, temp("input")); n != 1 {
+			t.Errorf("the program sees %d names", n)
 		}
 		r.ok(os.RemoveAll(temp("")))
 		r.backAgain("a", temp(""), want)
 	}
 }
 
-func TestCacheEntryIsReplacedAfterALink(t *testing.T) {
-	r, cache := withTemp(t, ".cache", true)
+func TestTemporaryFileIsReplacedAfterALink(t *testing.T) {
+	r, temp := withTemp(t, privateTemp, true)
 	r.begin(1)
 	want := snapshot(t, r.dir)
 	for _, name := range []string{"a", "b"} {
-		r.ok(errors.Join(os.WriteFile(cache("new"), []byte(name), 0o644), os.Rename(cache("new"), cache("entry"))))
-		r.ok(r.j.Link(At{Dir: unix.AT_FDCWD, Name: cache("entry")}, r.at(name), 0))
+		r.ok(errors.Join(os.WriteFile(temp("new"), []byte(name), 0o644), os.Rename(temp("new"), temp("entry"))))
+		r.ok(r.j.Link(At{Dir: unix.AT_FDCWD, Name: temp("entry")}, r.at(name), 0))
 	}
-	r.backAgain("a", cache(""), want)
+	r.backAgain("a", temp(""), want)
+}
+
+// countLinks returns the link count of a file as the job sees it.
+func countLinks(t *testing.T, j *Journal, path string) int {
+	t.Helper()
+	fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	var st unix.Statx_t
+	if err == nil {
+		defer func() { _ = unix.Close(fd) }()
+		err = unix.Statx(fd, "", unix.AT_EMPTY_PATH, unix.STATX_BASIC_STATS, &st)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return int(st.Nlink) - j.Status.CountOwnLinks(fd, &st)
 }
 
 // The log of outside files knows of the write, and the journal takes it back.
@@ -268,8 +282,8 @@ func TestRepeatedRemovalLeavesNoLink(t *testing.T) {
 	for _, claim := range []string{"a", "b"} {
 		r.link("input", "copy")
 		r.unlink("input")
-		if f, err := vfs.Look(unix.AT_FDCWD, r.at("copy").Name); err != nil || !f.Last() {
-			t.Errorf("before rollback %s the program sees %d names: %v", claim, f.Stat.Nlink, err)
+		if n := countLinks(t, r.j, r.at("copy").Name); n != 1 {
+			t.Errorf("before rollback %s the program sees %d names", claim, n)
 		}
 		r.silently(1, claim, want)
 	}

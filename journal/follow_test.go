@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -170,11 +169,8 @@ func TestCacheGoesWithANewDirectory(t *testing.T) {
 	want := snapshot(t, r.dir)
 	r.mkdir("run")
 	r.create("run/model.py", "code")
-	if err := r.j.Mkdir(r.at("run/__pycache__"), 0o755); !errors.Is(err, record.ErrOutside) {
-		t.Fatalf("a cache is recorded: %v", err)
-	}
-	r.ok(os.Mkdir(r.at("run/__pycache__").Name, 0o755))
-	r.ok(os.WriteFile(r.at("run/__pycache__/model.pyc").Name, []byte("compiled"), 0o644))
+	r.mkdir("run/__pycache__")
+	r.create("run/__pycache__/model.pyc", "compiled")
 	r.silentlyBelow(1, "a", want)
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
-// Scope chooses Dirs and Exempt for a job with some working directories, and others that the user has named.
+// Scope chooses Dirs for a job with some working directories, and others that the user has named.
 // If none of them can hold a journal, the home directory does, so that changes elsewhere are still logged.
 // unseen has a warning for each working directory in which changes will not be noticed. All paths are
 // absolute and have no links; home may be empty.
@@ -28,14 +28,6 @@ func Scope(work, named []string, home string) (c Config, unseen []string) {
 	for _, dir := range slices.Compact(slices.Sorted(slices.Values(work))) {
 		if len(c.Dirs) == 0 || dir == sharedMemory && !job.Within(dir, c.Dirs) {
 			unseen = append(unseen, fmt.Sprintf("files in %s are not rolled back, as it is %s: start the job in a directory of its own", dir, unfit(dir)))
-		}
-	}
-	if job.Within(home, c.Dirs) { // the user's other jobs run what this one has compiled into a cache
-		for _, name := range record.HomeCaches {
-			cache := path.Join(home, name)
-			if !slices.ContainsFunc(dirs, func(dir string) bool { return vfs.Below(dir, cache) }) {
-				c.Exempt = append(c.Exempt, cache)
-			}
 		}
 	}
 	return c, unseen
@@ -95,7 +87,7 @@ func RestoredDirs(c Config) (dirs []string) {
 }
 
 // FollowedDirs returns the directories beside Config.Dirs below which a rollback restores the files that the job has
-// changed, except caches and temporary files.
+// changed, except temporary files.
 func FollowedDirs(c Config) (dirs []string) {
 	for _, t := range c.Trees() {
 		dirs = append(dirs, t.Root)

@@ -41,11 +41,8 @@ func TestScope(t *testing.T) {
 		if !slices.Equal(got.Dirs, paths(c.want)) || len(unseen) != c.unseen {
 			t.Errorf("%+v: %q, %q", c, got.Dirs, unseen)
 		}
-		if slices.Contains(got.Exempt, r.dir+"/home/.cache") != slices.Contains(got.Dirs, r.dir+"/home") {
+		if len(got.Exempt) > 0 {
 			t.Errorf("%+v: exempts %q", c, got.Exempt)
 		}
-	}
-	if got, _ := Scope(paths("@/home/.cache/run"), paths("@/home"), r.dir+"/home"); slices.Contains(got.Exempt, r.dir+"/home/.cache") {
-		t.Errorf("the working directory is exempt: %q", got.Exempt)
 	}
 }

@@ -160,6 +160,19 @@ func withoutTimes(m map[string]string) map[string]string {
 	return m
 }
 
+var linkCount = regexp.MustCompile(`\d+ links`)
+
+// snapshotAsSeen has the link counts that stat(2) shows to the job.
+func (r *rig) snapshotAsSeen() map[string]string {
+	all := snapshot(r.T, r.dir)
+	for name, what := range all {
+		all[name] = linkCount.ReplaceAllStringFunc(what, func(string) string {
+			return fmt.Sprint(countLinks(r.T, r.j, filepath.Join(r.dir, name)), " links")
+		})
+	}
+	return all
+}
+
 // TestNobodyCanTell makes the same random calls with and without a journal: results, flags
 // of descriptors and files are the same. After it, the way back is right.
 func TestNobodyCanTell(t *testing.T) {
@@ -191,7 +204,7 @@ func TestNobodyCanTell(t *testing.T) {
 					t.Fatalf("%d: %s: %s, without a journal %s", i, k.what, a, b)
 				}
 			}
-			same(t, withoutTimes(snapshot(t, other)), withoutTimes(snapshot(t, r.dir)))
+			same(t, withoutTimes(snapshot(t, other)), withoutTimes(r.snapshotAsSeen()))
 			if notes := r.back(1, "a"); len(notes) > 0 {
 				t.Error(notes)
 			}

@@ -52,7 +52,7 @@ func compare(ctx context.Context, root string, in *image.Input) (what change, no
 	if what = replaced; same {
 		what = modified
 	}
-	if now.Size < in.Size || in.Code && now.Size != in.Size {
+	if sampled := in.Sum == 0 && in.Changed != 0; now.Size < in.Size || in.Code && now.Size != in.Size || same && sampled { // samples prove nothing
 		return what, now, nil
 	}
 	verdict, err := compareContents(ctx, at, in, &now)

@@ -64,7 +64,7 @@ func planInputs(ctx context.Context, cfg *Config, root string, m *image.Manifest
 			return nil, fmt.Errorf("compare %s with the checkpoint: %w", in.Path, err)
 		}
 		if what == unproven {
-			p.notes = append(p.notes, job.Notef(job.NoteDoubt, "%s %s", in.Path, what))
+			p.notes = append(p.notes, job.Notef(job.NoteFile, "%s %s", in.Path, what))
 		} else if !p.harmless(cfg, in, what) {
 			p.resolve(cfg, in, what, &now)
 		}

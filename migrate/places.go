@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/lampause/lampause/internal/kernel/procfs"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/image"
@@ -86,7 +88,21 @@ func (b *builder) buildPlaces(ctx context.Context) error {
 			return fmt.Errorf("make %s: %w", at.Path, err)
 		}
 	}
+	for _, at := range b.places {
+		if why := findLack(at, b.root); why != "" && !job.Exempt(at.Path, b.cfg.Exempt) {
+			b.note(job.Notef(job.NoteFile, "the scratch file %s did not move to this node as it was: %s", at.Path, why))
+		}
+	}
 	return b.fillScratch(ctx)
+}
+
+// findLack says how a file that was made anew below root differs from the old one; "" if it does not.
+func findLack(at *image.Place, root string) string {
+	var st unix.Stat_t
+	if at.Links > 1 && unix.Lstat(root+at.Path, &st) == nil && st.Nlink < at.Links {
+		return "it was a hard link to a file elsewhere, and is a copy now (use a symbolic link)"
+	}
+	return at.Lacks
 }
 
 // makePlace creates a place if nothing has its name. Other users have no access until finishPlaces.
@@ -106,6 +122,11 @@ func (b *builder) makePlace(at *image.Place, first string) (made bool, err error
 		}
 		err = process.MakePlace(b.openPath, dir, name, at, first)
 		made = err == nil
+		for attribute, value := range at.Attributes {
+			if made && first == "" && unix.Lsetxattr(procfs.OwnFD(dir)+"/"+name, attribute, value, 0) != nil {
+				at.Lacks = "its file system has refused an extended attribute"
+			}
+		}
 		return err
 	})
 	return made, err

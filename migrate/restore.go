@@ -203,6 +203,10 @@ func (b *builder) run(ctx context.Context) (err error) {
 			b.removePlaces()
 		}
 	}()
+	if b.m.MayLackPages() {
+		b.note(job.Notef(job.NoteState, "release 0.2 or an earlier one wrote this checkpoint on Linux %s, where it could leave out pages: "+
+			"check the result, or start the job afresh", b.m.Host.Kernel))
+	}
 	if err := b.buildPlaces(ctx); err != nil {
 		return err
 	}

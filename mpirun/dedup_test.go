@@ -127,7 +127,7 @@ func TestTornLines(t *testing.T) {
 		{"joined", "first linesecond one\n\n", whole, "", false},
 		{"among new lines", torn, "new\n" + whole, "new\n" + whole, true},
 		{"the same bytes", "rank 1 line 2\n", "rank 2 line 1\nrank 1 line 2\n", "rank 2 line 1\n", false},
-		{"a time", "2.5 s\n", "12.5 s\n", "12.5 s\n", false},
+		{"a time", "2.5 s\n", "12.5 s\n", "12.5 s\n", true},
 	} {
 		r := newReader(false)
 		r.replay.merged = true

@@ -13,7 +13,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lampause/lampause/engine/startfiles"
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/api/config"
 	"github.com/lampause/lampause/internal/api/control"
@@ -168,15 +167,11 @@ func (p Process) submit(ctx context.Context, o options, spec job.Spec) int {
 	if err != nil {
 		return p.complain(err)
 	}
-	recordStart(ctx, o, &spec)
 	client := p.client()
 	if spec.Inherited, err = inherited(ctx); err != nil {
 		client.Notice(fmt.Sprintf("ranks have the limits of the cluster, not those of this shell: %v", err))
 	}
 	if text := avoided(&spec); text != "" {
-		client.Notice(text)
-	}
-	if text := startfiles.GroupWarning(ctx, spec.Dir); text != "" {
 		client.Notice(text)
 	}
 	var id job.ID

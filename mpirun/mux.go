@@ -204,7 +204,7 @@ func (m *mux) emit(h *held, n int) {
 	if m.label != nil {
 		out = labelled(m.label(h.rank), out, h.begun)
 	}
-	if _, err := m.w.Write(out); err != nil {
+	if err := m.put(h, out); err != nil {
 		m.err = fmt.Errorf("write output: %w", err)
 		return
 	}
@@ -216,6 +216,15 @@ func (m *mux) emit(h *held, n int) {
 		m.open, m.since = h, time.Now()
 	}
 	m.reached(h.rank, h.at)
+}
+
+func (m *mux) put(h *held, text []byte) (err error) {
+	if log, ok := m.w.(*logFile); ok && m.label == nil {
+		_, err = log.writeFor(h, text)
+	} else {
+		_, err = m.w.Write(text)
+	}
+	return err
 }
 
 // labelled puts prefix in front of each line of b; begun says that b continues a line.

@@ -87,15 +87,15 @@ func TestRepeatedBytesAreDropped(t *testing.T) {
 	}
 }
 
-func TestDifferentLineIsPrintedAgainUnderANotice(t *testing.T) {
+func TestDifferentLineIsPrintedAgainAndFails(t *testing.T) {
 	r := newReader(false)
 	r.take(t, frame(0, 0, "step 1\ntime 17\nstep 2\n"), frame(0, 7, "time 18\nstep"), frame(0, 19, " 2\nstep 3\n"))
 	r.end(t)
 	if want := "step 1\ntime 17\nstep 2\ntime 18\nstep 3\n"; r.out.String() != want {
 		t.Errorf("%q", r.out.String())
 	}
-	if want := []string{"rank 0: 1 of the lines printed were rolled back and came out differently afterwards; the output has both versions"}; !slices.Equal(r.notices, want) {
-		t.Errorf("%q", r.notices)
+	if err := r.replay.verdict(); err == nil || !strings.HasPrefix(err.Error(), "rank 0: 1 of the lines printed were rolled back and came out differently afterwards; the output has both versions") {
+		t.Errorf("the verdict is %v", err)
 	}
 }
 
@@ -115,8 +115,8 @@ func TestShorterOutputReplacesWhatWasPrinted(t *testing.T) {
 	if r.out.String() != "a\nb\nc\nb" {
 		t.Errorf("%q", r.out.String())
 	}
-	if want := []string{"rank 0: 2 of the lines printed were rolled back and came out differently afterwards; the output has both versions"}; !slices.Equal(r.notices, want) {
-		t.Errorf("%q", r.notices)
+	if err := r.replay.verdict(); err == nil || !strings.HasPrefix(err.Error(), "rank 0: 2 of the lines printed were rolled back and came out differently afterwards; the output has both versions") {
+		t.Errorf("the verdict is %v", err)
 	}
 }
 
@@ -394,7 +394,7 @@ func TestSharedFiles(t *testing.T) {
 		p, stdout, stderr, _ := f.start(t)
 		dir := t.TempDir() + "/"
 		code := Main(t.Context(), p, []string{"-outfile-pattern", dir + c.out, "-errfile-pattern", dir + c.err, "sh"})
-		if code != 0 || stdout.String() != "" || strings.Count(stderr.String(), "\n") != 1 {
+		if code != job.ExitInternal || stdout.String() != "" || strings.Count(stderr.String(), "\n") != 1 {
 			t.Errorf("%s, %s: exit code %d, %q, %q", c.out, c.err, code, stdout.String(), stderr.String())
 		}
 		for name, want := range c.want {

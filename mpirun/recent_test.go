@@ -25,7 +25,7 @@ func TestClientAfterAKilledOne(t *testing.T) {
 	}{
 		"goes on":                   {before: "a\nb\nc", after: "a\nb\nc\na\n", want: "c\na\n"},
 		"reordered":                 {before: "a\nb\n", after: "a\nc\nb\n", want: "c\n"},
-		"other length":              {before: "a\n9 s\nb\n", after: "a\n10 s\nb\nc\n", want: "10 s\nc\n"},
+		"other length":              {before: "a\n9 s\nb\n", after: "a\n10 s\nb\nc\n", want: "10 s\nc\n", fails: true},
 		"restarted":                 {before: "a\nb\nc\n", restart: 2, after: "a\nc\nd\nb\n", want: "d\n"},
 		"full ring":                 {before: long + "a\n", restart: len(long), after: long + "b\na\n", want: "b\n"},
 		"restarted before the ring": {before: "a\n" + long, restart: 2, after: "a\n" + long, fails: true},
@@ -48,7 +48,7 @@ func TestClientAfterAKilledOne(t *testing.T) {
 		}
 		r := client(c.after)
 		err := errors.Join(r.replay.release(true), r.replay.finish(), r.replay.verdict())
-		if (err != nil) != c.fails || !c.fails && r.out.String() != c.want {
+		if (err != nil) != c.fails || c.want != "" && r.out.String() != c.want {
 			t.Errorf("%s: %.100q, %v", name, r.out.String(), err)
 		}
 	}

@@ -31,10 +31,11 @@ type replay struct {
 	sinks   [3]sink // by descriptor, 1 and 2
 	streams map[control.Stream]*stream
 	notice  func(string)
-	late    bool // the reader attached late: its output starts at the first byte it gets
-	merged  bool // a launcher inside the job merges the lines of its ranks, in any order
-	torn    bool // after finish: torn lines were printed in two versions
-	missing bool // bytes that should have been delivered never came
+	late    bool   // the reader attached late: its output starts at the first byte it gets
+	merged  bool   // a launcher inside the job merges the lines of its ranks, in any order
+	torn    bool   // after finish: torn lines were printed in two versions
+	both    string // after finish: says that standard output has lines of lost work
+	missing bool   // bytes that should have been delivered never came
 
 	rings   func(control.Stream) *ring // may be nil
 	resumed bool                       // the rings have what the client before has printed
@@ -151,6 +152,9 @@ func toFile(s *stream, o job.Output) error {
 func (r *replay) toLines(s *stream, o job.Output) error {
 	name := control.Stream{Rank: o.Rank, FD: o.FD}
 	r.record(s, o)
+	if err := s.cut(o.Offset); !errors.Is(err, errNoCut) && err != nil {
+		return fmt.Errorf("remove output that was rolled back: %w", err)
+	}
 	if o.Offset != s.Next {
 		if r.merged && s.torn == nil {
 			s.torn = &torn{}
@@ -169,6 +173,27 @@ func (r *replay) toLines(s *stream, o job.Output) error {
 		r.trim()
 	}
 	return err
+}
+
+// cut takes the stream back to an offset, if its sink can remove what follows.
+//
+// Expected errors: those of mux.cut.
+func (s *stream) cut(to int64) error {
+	m, ok := s.to.(*mux)
+	if !ok || to >= s.Next || s.Skip > 0 || len(s.Surplus) > 0 {
+		return errNoCut
+	}
+	unfinished, err := m.cut(s.rank, to)
+	if err != nil {
+		return err
+	}
+	at := to - int64(len(unfinished))
+	s.dedup = dedup{History: history{Start: at}, Next: to, Open: unfinished, OpenAt: at, rank: s.rank, to: m}
+	for rest := unfinished; len(rest) > 0; {
+		n, _ := s.History.add(rest)
+		rest = rest[n:]
+	}
+	return nil
 }
 
 // trim shortens the longest histories until all fit in historyBytes.
@@ -190,7 +215,8 @@ func (r *replay) trim() {
 // finish is called when the job has ended for good and all its output was read. It passes on the
 // unfinished lines, and reports the lines that belong to a discarded part of the run.
 func (r *replay) finish() error {
-	lines, where := 0, []string{}
+	var lines [3]int // by descriptor
+	var where [3][]string
 	for _, name := range r.names() {
 		s := r.streams[name]
 		if s.file {
@@ -205,14 +231,17 @@ func (r *replay) finish() error {
 		}
 		r.torn = r.torn || s.torn != nil && s.torn.found(s.Surplus)
 		if n := s.surplus(); n > 0 {
-			lines, where = lines+n, append(where, describe(name))
+			lines[name.FD], where[name.FD] = lines[name.FD]+n, append(where[name.FD], describe(name))
 		}
 	}
 	if r.merged {
-		where = []string{"the job"}
+		where = [3][]string{1: {"the job"}, 2: {"the job's standard error"}}
 	}
-	if lines > 0 {
-		r.notice(fmt.Sprintf("%s: %d of the lines printed were rolled back and came out differently afterwards; the output has both versions", firstOf(where), lines))
+	if lines[1] > 0 {
+		r.both = fmt.Sprintf("%s: %d of the lines printed were rolled back and came out differently afterwards; the output has both versions", firstOf(where[1]), lines[1])
+	}
+	if lines[2] > 0 { // ranks complain there of a lost node
+		r.notice(fmt.Sprintf("%s: %d of the lines printed came from work that was rolled back; the result is not affected", firstOf(where[2]), lines[2]))
 	}
 	return nil
 }
@@ -230,6 +259,9 @@ func (r *replay) verdict() error {
 		if s := r.streams[name]; s.Repeated || s.Unchecked && r.merged {
 			return fmt.Errorf("%s: lines may be repeated or missing, as a rollback went back further than they can be compared; %s", describe(name), cure)
 		}
+	}
+	if r.both != "" {
+		return errors.New(r.both + "; " + cure)
 	}
 	return nil
 }

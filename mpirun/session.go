@@ -61,6 +61,7 @@ type session struct {
 	private  bool          // the cluster is halted when this client ends
 
 	noteMu   sync.Mutex
+	stderr   io.Writer // of output; may be nil
 	muxes    []*mux
 	broken   chan struct{} // closed when the output cannot be written
 	breakOne sync.Once
@@ -81,7 +82,7 @@ func (s *session) note(text string) {
 	for _, m := range s.muxes {
 		m.fresh()
 	}
-	_, _ = fmt.Fprintf(s.p.Stderr, "%s: %s\n", s.p.Name, text) // nowhere to report it
+	_, _ = fmt.Fprintf(cmp.Or(s.stderr, s.p.Stderr), "%s: %s\n", s.p.Name, text) // nowhere to report it
 }
 
 // tell is like note, but waits no longer than lastWait for a reader of stderr.
@@ -217,9 +218,13 @@ func (s *session) accompany(ctx context.Context, cancel context.CancelCauseFunc)
 // output builds the pipeline from the job's frames to the reader. finish writes
 // what is held back and returns the first error of writing.
 func (s *session) output(pos *positions) (out *replay, finish func() error, err error) {
-	own := [3]io.Writer{1: s.p.Stdout, 2: s.p.Stderr}
+	var own [3]io.Writer
+	s.noteMu.Lock()
+	own[1], own[2] = openLogs(s.p.Stdout, s.p.Stderr)
+	s.stderr = own[2]
+	s.noteMu.Unlock()
 	if s.style.merge {
-		own[2] = s.p.Stdout
+		own[2] = own[1]
 	}
 	var sinks [3]sink
 	var ends [3]func() error
@@ -388,7 +393,7 @@ func (s *session) result(waitErr, readErr error, ended control.Ended) (code int,
 	case errors.Is(readErr, syscall.EPIPE):
 		return 128 + int(syscall.SIGPIPE), lines // as if the signal had killed us: nobody reads
 	case readErr != nil:
-		lines = append(lines, fmt.Sprintf("output of job %v is not complete: %v", s.label(), readErr))
+		lines = append(lines, fmt.Sprintf("output of job %v is not that of an undisturbed run: %v", s.label(), readErr))
 		if ended.ExitCode == 0 {
 			return job.ExitInternal, lines
 		}

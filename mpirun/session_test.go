@@ -453,7 +453,7 @@ func TestOnlyTheEndIsTheEnd(t *testing.T) {
 func TestMissingOutputIsNoSuccess(t *testing.T) {
 	f := newFakeJob(frame(0, 0, "one\n"), frame(0, 8, "three\n"))
 	p, stdout, stderr, _ := f.start(t)
-	if code := Main(t.Context(), p, []string{"--stdin", "none", "sh"}); code != job.ExitInternal || !strings.Contains(stderr.String(), "not complete") {
+	if code := Main(t.Context(), p, []string{"--stdin", "none", "sh"}); code != job.ExitInternal || !strings.Contains(stderr.String(), "bytes are missing (see above)") {
 		t.Errorf("exit code %d, %q, %q", code, stdout.String(), stderr.String())
 	}
 }

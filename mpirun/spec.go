@@ -2,7 +2,6 @@ package mpirun
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -12,7 +11,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lampause/lampause/engine/startfiles"
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/mpi/rankenv"
@@ -73,25 +71,6 @@ func (o options) spec(first job.Program, hosts []job.HostSlots) job.Spec {
 		CkptInterval: o.ckpt, CkptAuto: o.ckptAuto, CkptSignal: o.ckptSignal, OnFailure: o.onFailure, NoSpare: o.noSpare, WarmSpare: o.warmSpare, NoQuorum: o.noQuorum, Replicas: o.replicas, Class: o.class,
 		Files: o.files, Backing: o.backing, Output: o.output, CrashRetries: o.crashRetries, Preflight: o.preflight, StdinRank: job.Rank(o.stdinRank),
 		Fabric: o.fabric, MPILibrary: string(o.substitute),
-	}
-}
-
-// recordStart identifies the code and inputs of a job that a loss may start again.
-func recordStart(ctx context.Context, o options, spec *job.Spec) {
-	if spec.CkptInterval == 0 || spec.OnFailure == job.OnFailureAbort {
-		return
-	}
-	programs := spec.Programs()
-	if spec.Launcher != "" { // it changes the directory itself, and has many options before the program
-		dir := from(spec.Dir, o.dir)
-		programs = []job.Program{{Argv: o.words, Env: spec.Env, Dir: dir}, {Argv: spec.Argv[1:], Env: spec.Env, Dir: dir}}
-	}
-	if spec.MPILibrary != "" {
-		programs = append(programs, job.Program{Argv: []string{spec.MPILibrary}, Env: spec.Env, Dir: spec.Dir})
-	}
-	spec.StartFiles = startfiles.Identify(ctx, programs...)
-	if spec.StartDir == nil && spec.Undoes() {
-		spec.StartDir = startfiles.Survey(ctx, programs[0], spec.StartFiles)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/lampause/lampause/internal/files/fileid"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/kernel/tasktime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/rollback"
 	"github.com/lampause/lampause/pause/internal/tree"
@@ -61,6 +62,8 @@ type Config struct {
 	Durable []string
 	// Identities returns the table through which the processes see their files, for images. It may be nil.
 	Identities func() (*fileid.Table, error)
+	// Times returns that through which they see their CPU times and start times. It may be nil.
+	Times func() (tasktime.Table, error)
 	// PIDs describes the pid namespace of the processes, for images. It may be nil.
 	PIDs func(context.Context) (procfs.PIDs, error)
 
@@ -175,6 +178,7 @@ type Report struct {
 	Notes     []job.Note         // Rollback: what is not as it was at the epoch
 
 	Identities *fileid.Record // Rollback: of the files at the epoch
+	Times      tasktime.Table // Rollback: at the epoch
 }
 
 // Extra is what the supervisor adds to a manifest: its own state at the epoch.

@@ -73,9 +73,6 @@ func readBytes(t *testing.T) int64 {
 
 // TestRewriterTakesNoFaults: tracking rests for as long as a program rewrites its memory, and returns when it stops.
 func TestRewriterTakesNoFaults(t *testing.T) {
-	if !tracksWrites() {
-		t.Skip("this kernel does not track writes")
-	}
 	const pages = 16 * mb / pageSize
 	p := start(t, build(t, "passes"), "16", "16")
 	pod, dir := newPod(t, nil, p)
@@ -113,9 +110,6 @@ func TestRewriterTakesNoFaults(t *testing.T) {
 
 // TestTrackingGoesOnAfterRollback: what a rollback writes does not make a program count as one that rewrites its memory.
 func TestTrackingGoesOnAfterRollback(t *testing.T) {
-	if !tracksWrites() {
-		t.Skip("this kernel does not track writes")
-	}
 	p := start(t, build(t, "passes"), "16", "16")
 	pod, dir := newPod(t, nil, p)
 	checkpoint(t, pod, dir, 1)
@@ -187,9 +181,6 @@ func wantDigests(t *testing.T, dir *image.JobDir, e job.Epoch) {
 // TestChangesFitTheBuffer: a program that has no room for a copy waits only for its first image, if it changes
 // little. The unchanged pages come from the image before, also if that is removed, or the next one is compressed.
 func TestChangesFitTheBuffer(t *testing.T) {
-	if !tracksWrites() {
-		t.Skip("this kernel does not track writes")
-	}
 	p := start(t, build(t, "passes"), "32", "2")
 	pod, dir := withBudget(t, 8*mb, p)
 	mustCapture(t, pod, 1, "held")
@@ -237,9 +228,6 @@ func captureUnheld(t *testing.T, pod *Pod, e job.Epoch) []map[kernel.Range][]byt
 
 // TestUnreadableBase: unchanged pages that are neither in the buffer nor readable cost one try.
 func TestUnreadableBase(t *testing.T) {
-	if !tracksWrites() {
-		t.Skip("this kernel does not track writes")
-	}
 	pod, dir := withBudget(t, 8*mb, start(t, build(t, "passes"), "32", "2"))
 	checkpoint(t, pod, dir, 1)
 	files, _ := filepath.Glob(dir.Path() + "/*/pod0/p*")

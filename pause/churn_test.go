@@ -78,7 +78,7 @@ func (c *churn) cycleSwap() {
 }
 
 // play runs a script. Small letters are operations of the program. C is a checkpoint, A an abandoned one,
-// R a rollback, O a checkpoint by another engine, S is cycleSwap, and X clears the soft-dirty bits, as a profiler might.
+// R a rollback, O a checkpoint by another engine, and S is cycleSwap.
 func (c *churn) play(script string) {
 	c.t.Log(script)
 	for _, op := range script {
@@ -101,8 +101,6 @@ func (c *churn) play(script string) {
 			_, err := capture(testCtx(c.t), other, 1)
 			c.must(err)
 			c.must(other.Close())
-		case 'X':
-			c.must(kernel.New(nil).ClearSoftDirty(c.p.pid()))
 		case 'S':
 			c.cycleSwap()
 		default:
@@ -150,19 +148,22 @@ func TestChurnCases(t *testing.T) {
 		"lazily freed":   "ClRocCllllllRoc",
 		"moved":          "CxCxCmCmCxRc",
 		"another engine": "CwOCwORc",
-		"cleared bits":   "CwXCwXRc",
 		"merged pages":   "CCjCjRc",
 		"unmerged pages": "CCjCjeCRc",
 		"swapoff":        "CwwwoSCwwwoSRc",
 		"abandoned":      "CwAwCwAwRCc",
 	} {
 		t.Run(name, func(t *testing.T) { newChurn(t, BackingDisk, 1).play(script) })
+		t.Run(name+" by sums", func(t *testing.T) {
+			t.Setenv(kernel.WithoutEnv, string(kernel.PagemapScan))
+			newChurn(t, BackingDisk, 1).play(script)
+		})
 	}
 }
 
 // TestChurnAtRandom also wants checkpoints to be small while the program changes little.
 func TestChurnAtRandom(t *testing.T) {
-	const ops = "wwwdzzllonmxpfhbcCCCCCARRROX"
+	const ops = "wwwdzzllonmxpfhbcCCCCCARRRO"
 	seeds := uint64(3)
 	if os.Getenv("LAM_TEST_LONG") != "" {
 		seeds = 30
@@ -172,7 +173,7 @@ func TestChurnAtRandom(t *testing.T) {
 		t.Run(fmt.Sprint(b, seed), func(t *testing.T) {
 			c := newChurn(t, b, seed)
 			c.play("CwC")
-			if tracksWrites() && c.wrote > churnSlot {
+			if c.wrote > churnSlot {
 				t.Errorf("the second checkpoint wrote %d bytes", c.wrote)
 			}
 			script := make([]byte, tier.Pick(50, 25))

@@ -109,7 +109,7 @@ func diskCheckpoint(t *testing.T, pod *Pod, dir *image.JobDir, e job.Epoch, c *d
 		t.Fatal(err)
 	}
 	compareWritten(t, pod.tentative, dir, e, want)
-	if all := sizeOf(w); c.part > 0 && e > 1 && tracksWrites() && w.NewBytes > all/c.part {
+	if all := sizeOf(w); c.part > 0 && e > 1 && w.NewBytes > all/c.part {
 		t.Errorf("epoch %d: wrote %d of %d bytes", e, w.NewBytes, all)
 	}
 	if e%4 == 3 {

@@ -47,9 +47,6 @@ func TestIncrements(t *testing.T) {
 					continue
 				}
 				compareImage(t, pod.tentative, dir, e)
-				if !tracksWrites() {
-					t.Skip("this kernel does not track writes: everything is written")
-				}
 				if all := sizeOf(w); e > 1 && w.NewBytes > all/c.part {
 					t.Errorf("epoch %d: wrote %d of %d bytes", e, w.NewBytes, all)
 				}
@@ -148,9 +145,6 @@ func comparePages(t *testing.T, want *memory.Copy, pr *image.PageReader, e job.E
 // TestIdleProgramWritesLittle: no page counts as written but those that the kernel and the freeze touch. In particular,
 // the data that the loader has relocated and made read-only does not.
 func TestIdleProgramWritesLittle(t *testing.T) {
-	if !tracksWrites() {
-		t.Skip("this kernel does not track writes: everything is written")
-	}
 	pod, dir := newPodBacked(t, nil, BackingCopy, start(t, build(t, "passes"), "1", "1"))
 	checkpoint(t, pod, dir, 1)
 	writeCheckpoint(t, pod, dir, 2)

@@ -20,7 +20,10 @@ func (c *Config) memoryOptions() memory.Options {
 }
 
 func (c *Config) snapshotOptions() snapshot.Options {
-	o := snapshot.Options{Files: c.Files, Temporary: c.Temporary, Own: c.Own, Durable: c.Durable, Alone: c.Alone, Identities: c.Identities, PIDs: c.PIDs}
+	o := snapshot.Options{Files: c.Files, Temporary: c.Temporary, Own: c.Own, Durable: c.Durable, Alone: c.Alone, Identities: c.Identities, Times: c.Times, PIDs: c.PIDs}
+	if o.CountHidden = c.HiddenLinks; o.CountHidden == nil {
+		o.CountHidden = func(string) uint64 { return 0 }
+	}
 	if c.Whole {
 		o.Scratch = c.Scratch
 	}

@@ -288,9 +288,6 @@ func disturb(t *testing.T, sys *kernel.Sys, backing Backing, p *program, rnd *ra
 	}
 }
 
-// tracksWrites reports whether this kernel can tell which pages were written.
-func tracksWrites() bool { return kernel.PagemapScan.Available() || kernel.SoftDirty.Available() }
-
 // newPool applies changes of pod.cfg to a pod without epochs. It sees the limits in files, or available bytes.
 func newPool(pod *Pod, files fs.FS, available func(...int) int64) {
 	o := pod.cfg.memoryOptions()

@@ -227,9 +227,6 @@ func BenchmarkBetween(b *testing.B) {
 					s.add(name+"-ms", programs[name].pass())
 				}
 			}
-			if !tracksWrites() {
-				b.Skip("this kernel does not track writes")
-			}
 			if maps, _ := procfs.SMaps(programs["untracked"].pid()); slices.ContainsFunc(maps, func(m procfs.Map) bool { return m.HasFlag("uw") }) {
 				b.Fatal("both programs are tracked")
 			}

@@ -65,7 +65,8 @@ func (p *Pod) rollback(ctx context.Context, a args, r *Report) (err error) {
 		return p.back, err
 	}
 	done, err := rb.Run(ctx, p.inventory, ahead, connections, r.TimesMS)
-	r.Bytes, r.Notes, r.LostRanks, r.Identities = done.Bytes, done.Notes, done.Lost, snap.Shared.Identities
+	r.Bytes, r.Notes, r.LostRanks = done.Bytes, done.Notes, done.Lost
+	r.Identities, r.Times = snap.Shared.Identities, snap.Shared.Times
 	return err
 }
 

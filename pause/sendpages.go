@@ -54,7 +54,7 @@ func (p *Pod) SendPages(ctx context.Context, w io.Writer, want anonmem.Want) err
 		if want.Warm && pm != nil && last.bulk[pid].Rewritten(sys, pm, remote) {
 			return anonmem.ErrPassed
 		}
-		err := last.bulk[pid].Read(sys, pm, func(local [][]byte, remote []kernel.Range) error {
+		err := last.bulk[pid].Read(func(local [][]byte, remote []kernel.Range) error {
 			return last.procs[pid].read(sys, files[pid], local, remote)
 		}, local, remote)
 		if last.still == nil {

@@ -11,8 +11,8 @@ import (
 // TestRoundLeavesOutRewrittenPages: a warm standby gets only pages that are still as surveyed, and a cold one
 // gets all. What is left out counts as changed in the next round.
 func TestRoundLeavesOutRewrittenPages(t *testing.T) {
-	if !tracksWrites() {
-		t.Skip("this kernel tracks no writes")
+	if !kernel.PagemapScan.Available() {
+		t.Skip("sums do not show what a running process has written")
 	}
 	ctx, p := testCtx(t), start(t, build(t, "passes"), "32", "16")
 	pod, _ := newPod(t, nil, p)

@@ -59,9 +59,6 @@ func TestTrackedCopies(t *testing.T) {
 					}
 				}
 				compareCopy(t, pod)
-				if c.sys == nil && !tracksWrites() {
-					t.Skip("this kernel does not track writes: everything is copied")
-				}
 				if e > 1 && r.Copied > r.Bytes/c.part {
 					t.Errorf("epoch %d: copied %d of %d bytes", e, r.Copied, r.Bytes)
 				}

@@ -222,7 +222,7 @@ func overwritten(f *image.FileState, fd int) (why job.Note, err error) {
 	}
 	again, err := unix.Open(procfs.OwnFD(fd), unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
-		return job.Notef(job.NoteDoubt, "whether it was overwritten since the epoch is not known: %v", err), nil
+		return job.Notef(job.NoteFile, "whether it was overwritten since the epoch is not known: %v", err), nil
 	}
 	why, err = f.Overwritten(again)
 	return why, errors.Join(err, unix.Close(again))

@@ -36,7 +36,7 @@ func (x *Descriptions) takeLeases(ctx context.Context, f *ptrace.Frozen, p *imag
 			return fmt.Errorf("lease of %s: %w", l.Path, err)
 		}
 		if now.Size() != l.Size || now.ModTime().UnixNano() != l.MtimeNS {
-			x.Note(job.Notef(job.NoteDoubt, "%s changed since the epoch, and the program, which has a lease on it, is not told", l.Path))
+			x.Note(job.Notef(job.NoteState, "%s changed since the epoch, and the program, which has a lease on it, is not told", l.Path))
 		}
 	}
 	return nil
@@ -107,10 +107,10 @@ func (x *Descriptions) tellBroken(ctx context.Context, t *table, l *image.Lease)
 	}
 	i := slices.IndexFunc(t.want.Owners, func(o image.FileOwner) bool { return o.FD == l.FD && o.Type == ownerProcess && o.ID == t.want.PID })
 	if i < 0 {
-		x.Note(job.Notef(job.NoteDoubt, "somebody broke the lease of %s during the rollback, and the program may not be told: its signal is not for the process itself", l.Path))
+		x.Note(job.Notef(job.NoteState, "somebody broke the lease of %s during the rollback, and the program may not be told: its signal is not for the process itself", l.Path))
 		return nil
 	}
-	x.Note(job.Notef(job.NoteDoubt, "somebody broke the lease of %s during the rollback; the program gets its signal, but may have no time to yield", l.Path))
+	x.Note(job.Notef(job.NoteState, "somebody broke the lease of %s during the rollback; the program gets its signal, but may have no time to yield", l.Path))
 	info := breakSignal(t.want.Owners[i])
 	pending, err := t.f.Pending(t.f.Leader(), true)
 	if err != nil || slices.ContainsFunc(pending, func(p []byte) bool { return bytes.Equal(p, info) }) { // broken after Restore

@@ -197,6 +197,9 @@ func (m *mapper) mmap(b *ptrace.Batch, s *mapStep, prot uint32) {
 	if to.Shared {
 		flags = unix.MAP_FIXED | unix.MAP_SHARED
 	}
+	if hasFlag(to, "dp") && kernel.MapDroppable.Available() {
+		flags = unix.MAP_FIXED | unix.MAP_DROPPABLE
+	}
 	src, backed := sourceOf(to)
 	if backed {
 		fd = m.fds[src]

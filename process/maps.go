@@ -16,7 +16,7 @@ import (
 // isKept reports whether a flag of VmFlags is stored in Mapping.Advice.
 func isKept(flag string) bool {
 	on, _ := advice(flag)
-	return on >= 0 || flag == "lo" || flag == "lf" || flag == "nr" || flag == "sl" || flag == "ac"
+	return on >= 0 || flag == "lo" || flag == "lf" || flag == "nr" || flag == "sl" || flag == "ac" || flag == "dp"
 }
 
 // CheckKnown refuses a process whose mappings have flags that only a newer release knows.

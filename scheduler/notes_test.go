@@ -61,7 +61,7 @@ func TestPlain(t *testing.T) {
 
 func TestWorstNotes(t *testing.T) {
 	a := []job.Note{{Kind: job.NoteAttribute, Text: "process 1: priority"}, {Kind: job.NoteFile, Text: "/b was opened"}}
-	b := []job.Note{{Kind: job.NoteDoubt, Text: "/c may be"}, {Kind: job.NoteOverwritten, Text: "/a: it was overwritten"}, a[1]}
+	b := []job.Note{{Kind: job.NoteCallback, Text: "/c may be"}, {Kind: job.NoteOverwritten, Text: "/a: it was overwritten"}, a[1]}
 	c := job.Notes(job.NoteDirectory, "the files of /z did not go back with the job")
 	if got, want := WorstNotes(a, b, c), []job.Note{c[0], b[1], a[1], b[0], a[0]}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)

@@ -141,7 +141,6 @@ func (t *txn) finish(j *Job, c *End) {
 	if len(c.Notes) > 0 {
 		j.Notes = WorstNotes(j.Notes, c.Notes)
 	}
-	j.Spec.StartDir = nil // large, and of no use to a restart
 	code := j.verdict(c.Code)
 	j.Unheard = !c.Keep && j.Spec.NoQuorum > 0 && len(j.Epochs) > 0
 	j.ExitCode, j.Reason, j.Exits, j.Own, j.KeepImages = &code, c.Reason, c.Exits, c.Own, c.Keep || j.Unheard

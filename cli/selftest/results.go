@@ -51,7 +51,7 @@ func (w *workspace) results(ctx context.Context, p program, cluster bool) doctor
 	r := doctor.Result{Check: checkResults, Status: doctor.Warn, Output: o.output}
 	switch {
 	case len(faults) > 0:
-		r.Detail, r.Cure = "wrong "+strings.Join(faults, "; "), cureResults()
+		r.Detail, r.Cure = "wrong "+strings.Join(faults, "; "), "programs that make these calls need another release of the MPI; docs/programs.md lists the known faults"
 		if ctx.Err() != nil {
 			r.Cure += "; the check did not finish, so " + cureSlow
 		}
@@ -61,14 +61,6 @@ func (w *workspace) results(ctx context.Context, p program, cluster bool) doctor
 		r.Status, r.Detail, r.Output = doctor.OK, "right "+strings.Join(tried, ", "), ""
 	}
 	return r
-}
-
-func cureResults() string {
-	const avoid = "programs that make these calls need another release of the MPI; docs/programs.md lists the known faults"
-	if _, err := companion.Find(companion.OpenMPIHook); err != nil {
-		return "for Open MPI 4 on one node: " + err.Error() + "; else " + avoid
-	}
-	return avoid
 }
 
 // failingParts runs mpicheck, and after each failure the parts that are left. Threads have a run of their own,

@@ -8,6 +8,7 @@ import (
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/files/fileid"
 	"github.com/lampause/lampause/internal/kernel/sockhistory"
+	"github.com/lampause/lampause/internal/kernel/tasktime"
 	"github.com/lampause/lampause/journal/witness"
 )
 
@@ -20,13 +21,19 @@ const (
 	opTake      = "take"
 )
 
+// Tables say what the processes are shown. The calls of a table that is nil are not intercepted for its sake.
+type Tables struct {
+	Files *fileid.Table  `json:"files,omitempty"`
+	Times tasktime.Table `json:"times"`
+}
+
 // request has the argument of one method of Client.
 type request struct {
-	Op         string        `json:"op"`
-	Identities *fileid.Table `json:"identities,omitempty"`
-	Numbers    []int         `json:"numbers,omitempty"`
-	Sockets    []uint64      `json:"sockets,omitempty"`
-	Listeners  map[int]int   `json:"listeners,omitempty"`
+	Op        string      `json:"op"`
+	Tables    Tables      `json:"tables"`
+	Numbers   []int       `json:"numbers,omitempty"`
+	Sockets   []uint64    `json:"sockets,omitempty"`
+	Listeners map[int]int `json:"listeners,omitempty"`
 }
 
 // reply has its results.
@@ -62,16 +69,16 @@ func (c Client) ask(ctx context.Context, q request) (r reply, err error) {
 }
 
 // Intercept has calls intercepted where possible, even without a journal, so that Show can work. It precedes the first
-// process. With a table, Show will need no new filters.
-func (c Client) Intercept(ctx context.Context, t *fileid.Table) error {
-	_, err := c.ask(ctx, request{Op: opIntercept, Identities: t})
+// process. Show will need no new filters for the tables that are given here.
+func (c Client) Intercept(ctx context.Context, t Tables) error {
+	_, err := c.ask(ctx, request{Op: opIntercept, Tables: t})
 	return err
 }
 
-// Show has stat(2) translate by t; nil withdraws a table whose filters were not installed. If the filters of the frozen
+// Show puts tables in force, or withdraws those whose filters were not installed. If the filters of the frozen
 // processes are outdated then, it plans new ones for each, by pid.
-func (c Client) Show(ctx context.Context, t *fileid.Table) (outdated bool, filters map[int][]byte, err error) {
-	r, err := c.ask(ctx, request{Op: opShow, Identities: t})
+func (c Client) Show(ctx context.Context, t Tables) (outdated bool, filters map[int][]byte, err error) {
+	r, err := c.ask(ctx, request{Op: opShow, Tables: t})
 	return r.Outdated, r.Filters, err
 }
 

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -19,8 +20,8 @@ import (
 	"github.com/lampause/lampause/intercept/view/exec"
 	"github.com/lampause/lampause/intercept/view/ids"
 	"github.com/lampause/lampause/intercept/view/stat"
+	"github.com/lampause/lampause/intercept/view/times"
 	"github.com/lampause/lampause/internal/api/apierror"
-	"github.com/lampause/lampause/internal/files/fileid"
 	"github.com/lampause/lampause/internal/files/unmapped"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/journal/witness"
@@ -37,6 +38,7 @@ type Init struct {
 	network    *addresses.Network // nil without ShareNetwork
 	supervisor netcall.Line
 	status     stat.Handler
+	times      times.Handler
 	unmapped   bool // there is a server for package ids
 }
 
@@ -56,7 +58,7 @@ func (in *Init) ShareNetwork(pod netcall.Pod, supervisor netcall.Line) {
 // calls installed before the first answer.
 func (in *Init) intercept(files intercept.Handler, installed func()) error {
 	overrule := new(exec.Handler)
-	handlers := []intercept.Handler{&in.status, overrule}
+	handlers := []intercept.Handler{&in.status, &in.times, overrule}
 	if in.network != nil {
 		overrule.Link = in.network.Link
 		in.network.Histories = addresses.NewHistories()
@@ -67,15 +69,16 @@ func (in *Init) intercept(files intercept.Handler, installed func()) error {
 	}
 	if in.unmapped {
 		users := &ids.Handler{Groups: unmapped.Groups(), Record: in.Files.RecordPermissions}
-		handlers, in.status.Owners = append(handlers, users), users.HasSecondGroup()
+		handlers, in.status.Owners = append(handlers, users), true
 	}
 	if os.Geteuid() != 0 { // root's processes are restored undumpable
 		handlers = append(handlers, dumpable.Handler{})
 	}
 	if files != nil {
-		handlers = append(handlers, files)
+		handlers = append(slices.Insert(handlers, 0, in.Files.Executions()), files)
+		in.status.Journal = func() stat.Journal { return in.Files.Journal().Status }
 	}
-	cfg := intercept.Config{Handlers: handlers, Editor: overrule, Installed: installed, Required: in.network != nil}
+	cfg := intercept.Config{Handlers: handlers, Editor: in.Files.NoteExecuted(overrule), Installed: installed, Required: in.network != nil}
 	in.Files.Configure(&cfg)
 	err := in.Layer.Start(cfg)
 	if err == nil && in.network != nil {
@@ -113,7 +116,7 @@ func (in *Init) Handle(question []byte) func() ([]byte, error) {
 	var err error
 	switch q.Op {
 	case opIntercept:
-		err = in.prepareShow(q.Identities)
+		err = in.prepareShow(q.Tables)
 	case opWatchUDP:
 		err = in.watchUDP(q.Numbers)
 	case opShow, opHistories, opSwap, opTake:
@@ -146,7 +149,7 @@ func (in *Init) steer(q *request) (r reply, err error) {
 	case !in.Layer.Active(), q.Op == opHistories && in.network == nil:
 		err = errInactive
 	case q.Op == opShow:
-		in.show(q.Identities)
+		in.show(q.Tables)
 		r.Outdated, r.Filters = in.Layer.Outdated(), in.Layer.Plan(nil)
 	case q.Op == opHistories:
 		r.Histories = in.network.Histories.Fetch(q.Sockets)
@@ -158,19 +161,20 @@ func (in *Init) steer(q *request) (r reply, err error) {
 	return r, err
 }
 
-func (in *Init) prepareShow(t *fileid.Table) error {
-	if in.interceptWithoutJournal(); t == nil || !in.Layer.Active() {
+func (in *Init) prepareShow(t Tables) error {
+	if in.interceptWithoutJournal(); !in.Layer.Active() {
 		return nil
 	}
 	in.show(t)
 	return in.Layer.Renew()
 }
 
-func (in *Init) show(t *fileid.Table) {
+func (in *Init) show(t Tables) {
 	if !in.Files.IsOpen() { // only the handler of files notices user namespaces
 		in.Layer.AssumeMixed()
 	}
-	in.status.Show(t)
+	in.status.Show(t.Files)
+	in.times.Show(t.Times)
 }
 
 func (in *Init) watchUDP(numbers []int) error {

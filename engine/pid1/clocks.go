@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lampause/lampause/internal/kernel/tasktime"
 )
 
 // Clocks are readings of CLOCK_MONOTONIC and CLOCK_BOOTTIME, in ns.
@@ -94,6 +96,7 @@ func now() Clocks {
 //
 // Expected errors: one that quotes the line that is not understood.
 func offsets(own string, to, now Clocks) (string, error) {
+	const tick = int64(tasktime.Tick) // start times are shifted by whole ticks, so that they can be computed from outside
 	var out strings.Builder
 	for line := range strings.Lines(own) {
 		var name string
@@ -106,7 +109,8 @@ func offsets(own string, to, now Clocks) (string, error) {
 		case "monotonic":
 			ns += to.MonotonicNS - now.MonotonicNS
 		case "boottime":
-			ns += to.BoottimeNS - now.BoottimeNS
+			ahead := to.BoottimeNS - now.BoottimeNS
+			ns += ahead + (tick-ahead%tick)%tick
 		default:
 			return "", fmt.Errorf("offset %q: unknown clock", line)
 		}

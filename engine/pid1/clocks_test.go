@@ -16,9 +16,9 @@ func TestOffsets(t *testing.T) {
 		own, want string
 		to, now   Clocks
 	}{
-		{"monotonic           0         0\nboottime            0         0\n", "monotonic 7 5\nboottime -8 999999999\n", Clocks{9*second + 5, 1}, Clocks{2 * second, 7*second + 2}},
+		{"monotonic           0         0\nboottime            0         0\n", "monotonic 7 5\nboottime -7 0\n", Clocks{9*second + 5, 1}, Clocks{2 * second, 7*second + 2}},
 		// Within another namespace: one whose clocks are 10.5 s ahead, and 1 s behind.
-		{"monotonic 10 500000000\nboottime -1 0\n", "monotonic 9 700000000\nboottime -1 1\n", Clocks{second, 1}, Clocks{9 * second / 5, 0}},
+		{"monotonic 10 500000000\nboottime -1 0\n", "monotonic 9 700000000\nboottime -1 10000000\n", Clocks{second, 1}, Clocks{9 * second / 5, 0}},
 		{"monotonic 1\n", "", Clocks{}, Clocks{}},
 		{"realtime 0 0\n", "", Clocks{}, Clocks{}},
 	} {

@@ -19,7 +19,7 @@ import (
 	"github.com/lampause/lampause/internal/files/fileid"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/fdstore"
-	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/kernel/tasktime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/migrate"
@@ -87,8 +87,7 @@ func (p *Pod) Build(ctx context.Context, init Init, img *image.Reader, cfg migra
 	if p.Processes, err = migrate.Restore(ctx, cfg, img); err != nil {
 		return err
 	}
-	p.Processes.Notes = append(p.Processes.Notes, job.Notes(job.NoteAttribute, note)...)
-	p.Processes.Notes = append(p.Processes.Notes, startTimeNotes(m.Processes)...)
+	p.Processes.Notes = append(p.Processes.Notes, job.Notes(job.NoteState, note)...)
 	return nil
 }
 
@@ -136,20 +135,16 @@ func (p *Pod) Close() (err error) {
 	return err
 }
 
-// prepareInterception sees to it that the processes of m can be shown the old identities of their files. The server of a
-// container's image cannot get a filter later, so with one stat(2) is intercepted from the start.
+// prepareInterception sees to it that the processes of m can be shown their old times, and the old identities of their
+// files. The server of a container's image cannot get a filter later, so with one stat(2) is intercepted from the start.
 func prepareInterception(ctx context.Context, init Init, m *image.Manifest) (err error) {
-	var shown *fileid.Table
+	shown := handlers.Tables{Times: tasktime.Table{}}
 	for _, c := range m.Containers {
 		if slices.ContainsFunc(c.Mounts, func(m image.Mount) bool { return m.Server != nil }) {
-			shown = new(fileid.Table)
+			shown.Files = new(fileid.Table)
 		}
 	}
-	root := ""
-	if in, ok := init.(interface{ PID() int }); ok {
-		root = procfs.Root(in.PID())
-	}
-	if with, ok := init.(witness.Asker); ok && (shown != nil || identity.MayChange(root, m)) {
+	if with, ok := init.(witness.Asker); ok {
 		err = handlers.Client{Init: with}.Intercept(ctx, shown)
 	}
 	return err

@@ -101,3 +101,8 @@ func (in *Sandbox) Wait(ctx context.Context, inner int) (unix.WaitStatus, error)
 		}
 	}
 }
+
+// Orders returns what sends orders to the file witness of an init.
+func Orders(init witness.Asker) func(context.Context, witness.Order) (witness.Answer, error) {
+	return func(ctx context.Context, o witness.Order) (witness.Answer, error) { return witness.Ask(ctx, init, o) }
+}

@@ -42,16 +42,15 @@ func WithScope(files, scope journal.Config) journal.Config {
 }
 
 // Open starts the witness, before the first process of a pod. shared says that the job has other pods.
-// watched are files for ChangedReads; with any, all opens for reading pass through the witness.
 //
 // Expected errors: witness.ErrNone with the reason, and the pod may run without a witness;
 // statefile.ErrNewer and those of a context, and it must not run.
-func Open(ctx context.Context, ask Witness, files journal.Config, shared bool, watched ...string) error {
+func Open(ctx context.Context, ask Witness, files journal.Config, shared bool) error {
 	if len(files.Dirs) == 0 {
 		return fmt.Errorf("%w: the job does not ask for it", witness.ErrNone)
 	}
 	_, err := ask(ctx, witness.Order{
-		Op: witness.Open, Dirs: files.Dirs, Key: files.Key, Exempt: files.Exempt, AsideLimit: files.AsideLimit, Shared: shared, Watched: watched,
+		Op: witness.Open, Dirs: files.Dirs, Key: files.Key, Exempt: files.Exempt, AsideLimit: files.AsideLimit, Shared: shared,
 	})
 	interrupted := ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded)
 	if err == nil || errors.Is(err, witness.ErrNone) || errors.Is(err, statefile.ErrNewer) || interrupted {
@@ -86,6 +85,8 @@ type Driver struct {
 	FromStart bool
 	// Root is the file tree of the processes; "" is ours.
 	Root string
+	// IsTransient is as from scratchdir.MatchTransient. It may be nil.
+	IsTransient func(path string) bool
 
 	outside    []OutsideFile
 	candidates []string // for outside
@@ -233,7 +234,7 @@ func (d *Driver) Wrote() bool { return d.wrote.Load() }
 // Undone reports whether the journal restores the file at path, so that nobody else has to.
 func (d *Driver) Undone(path string) bool {
 	return d.back.Load() && !job.Within(path, d.Files.Caches()) &&
-		(job.Within(path, *d.restored.Load()) || job.Within(path, *d.followed.Load()) && !aside.Disposable(path))
+		(job.Within(path, *d.restored.Load()) || job.Within(path, *d.followed.Load()) && !aside.IsTransient(path))
 }
 
 func (d *Driver) findRestored() {

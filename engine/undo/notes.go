@@ -44,8 +44,7 @@ func (d *Driver) withoutJournal(to Target, why error) job.Note {
 	switch lost := errors.Is(why, journal.ErrUnknownEpoch); {
 	case to.Exact, !lost && !slices.ContainsFunc(d.Files.Dirs, d.mayChange):
 		kind = job.NoteInfo
-	case errors.Is(why, errFinal), errors.Is(why, errRuns):
-		kind = job.NoteDoubt // the user runs a second copy; the files are the result of the first
+	case errors.Is(why, errFinal), errors.Is(why, errRuns): // the user runs a second copy; the files are the result of the first
 	case lost && to.Optional && (d.begun == 0 || d.begun > to.Epoch):
 		kind = job.NoteInfo
 	case lost:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lampause/lampause/internal/kernel/filesys"
 	"github.com/lampause/lampause/job"
+	"github.com/lampause/lampause/journal"
 )
 
 // OutsideFile is a closed file that the job has written outside of its directories. Neither image nor journal has
@@ -21,6 +22,8 @@ type OutsideFile struct {
 	Dir     string `json:"dir"` // the identity of its directory
 	Size    int64  `json:"size_bytes"`
 	Written int64  `json:"written_ns"`
+
+	Temporary bool `json:"temporary,omitempty"` // by Driver.IsTransient
 }
 
 // All files on a node's own disks are recorded. On other file systems, which are slower and rarely lost, a few of
@@ -44,6 +47,9 @@ func (d *Driver) sampleOutside(ctx context.Context, written map[string]bool) {
 	go func() { // abandoned if a file server hangs
 		defer close(done)
 		files, left = sample(d.Root, paths, written)
+		for i := range files {
+			files[i].Temporary = d.IsTransient != nil && d.IsTransient(files[i].Path)
+		}
 	}()
 	ctx, cancel := context.WithTimeout(ctx, sampleLimit)
 	defer cancel()
@@ -129,9 +135,11 @@ func (d *Driver) Outside() []OutsideFile { return d.outside }
 
 // InheritOutside takes the Outside of an epoch, once the processes are rebuilt from it, and names the files that
 // they have lost. What happens in a directory that is still the same is the business of the journal and of the user,
-// except in one like /tmp, which sites empty between jobs.
+// except in one like /tmp, which sites empty between jobs. So is the loss of a directory on a disk that still has its
+// journal, unless the site may have emptied it.
 func (d *Driver) InheritOutside(before []OutsideFile) (notes []job.Note) {
 	d.outside = before
+	followed := journal.FollowedDirs(d.Files)
 	for _, was := range before {
 		d.candidates = append(d.candidates, was.Path)
 		now, there := describeOutside(d.Root, was.Path)
@@ -139,6 +147,8 @@ func (d *Driver) InheritOutside(before []OutsideFile) (notes []job.Note) {
 		if now.Dir == was.Dir {
 			var dir unix.Stat_t
 			lost = !there && was.Size > 0 && unix.Stat(d.Root+filepath.Dir(was.Path), &dir) == nil && dir.Mode&unix.S_ISVTX != 0
+		} else if !was.Temporary && job.Within(was.Path, followed) {
+			lost = false
 		}
 		if lost && !job.Exempt(was.Path, d.Files.Exempt) {
 			notes = append(notes, job.Notef(job.NoteFile, "%s, which the job wrote before the checkpoint, was lost with its node or allocation "+

@@ -4,9 +4,22 @@ import (
 	"context"
 	"errors"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/journal/witness"
 )
+
+// WithImages returns a witness for Open that knows on which file system the job's images take room.
+func WithImages(ask Witness, dir string) Witness {
+	return func(ctx context.Context, o witness.Order) (witness.Answer, error) {
+		var st unix.Stat_t
+		if unix.Stat(dir, &st) == nil {
+			o.ImageDevice = st.Dev
+		}
+		return ask(ctx, o)
+	}
+}
 
 // WithScratch returns a witness for Open that also records the job's scratch files, unless scope is nil.
 func WithScratch(ask Witness, scope *scratchdir.Scope) Witness {

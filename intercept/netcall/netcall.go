@@ -40,6 +40,7 @@ const (
 	PeerName  Op = "peername"  // likewise
 	Datagram  Op = "datagram"  // the caller is about to send one to Addr; Reply.Addr is its alias
 	Sent      Op = "sent"      // it has done so
+	Copy      Op = "copy"      // it is about to give a UDP socket another descriptor
 	Sender    Op = "sender"    // Reply.Addr is the peer whose alias is Addr
 	Interface Op = "interface" // Reply.Link and Host; it has no socket
 
@@ -58,7 +59,7 @@ type Request struct {
 	Sure    bool // the caller waits for the result, whatever happens
 	MPI     bool // Connect and Accept, with Pod.Guards: the caller LoadsMPI
 
-	Unwatched bool // Bind and Sent: sendmsg(2) and recvmsg(2) on this UDP socket are not intercepted
+	Unwatched bool // Bind, Sent and Copy: sendmsg(2) and recvmsg(2) on this UDP socket are not intercepted
 }
 
 // Reply is the result of a call.

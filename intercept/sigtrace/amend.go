@@ -21,21 +21,45 @@ type Answerer interface {
 	Waits(id uint64) bool
 }
 
-// Amend makes the caller of c repeat it with another value of one argument, which stays in its register. If a signal or
-// a checkpoint comes first, the call is repeated and announced as it was. Amend returns false if the call still has to be
-// answered, as under a debugger.
-func (t *Tracer) Amend(calls Answerer, c *kernel.Announced, arg int, value uint64) bool {
-	if t.calls != nil {
-		t.calls.release(c.ID, func(regs *kernel.Regs) { arch.SetArg(regs, arg, value) })
-		return true
-	}
-	return claimCaller(calls, c, func() error {
-		h, err := t.hold(int(c.TID), uint64(c.NR), c.Args, func() { answerInterrupted(calls, c) })
-		if err == nil {
-			h.resumeWith(func(regs *kernel.Regs) { arch.SetArg(regs, arg, value) })
-		}
+// Claim is Hold on any kernel. It returns nil under a debugger, and if the caller has left its call, which it will repeat.
+func (t *Tracer) Claim(calls Answerer, c *kernel.Announced) (h *Hold) {
+	claimCaller(calls, c, func() (err error) {
+		h, err = t.hold(int(c.TID), uint64(c.NR), c.Args, func() { answerInterrupted(calls, c) })
 		return err
-	}) || !calls.Waits(c.ID)
+	})
+	return h
+}
+
+// Observe precedes Replay. If the repeated call succeeds, seen gets its result while the thread is still stopped.
+func (h *Hold) Observe(seen func(result int)) { h.t.post(func() { h.seen = seen }) }
+
+// Observe is GoOn. If the call succeeds, seen gets its result while the thread is stopped again.
+func (c *Calls) Observe(id uint64, seen func(result int)) {
+	c.t.post(func() {
+		if s := c.find(id); s != nil {
+			s.other = &otherCall{done: make(chan error, 1), seen: seen}
+			if s.deferred || c.t.movingOf(s.tid).leaves(s.tid) { // the call must not block that stop
+				_ = c.t.sys.Interrupt(s.tid)
+			}
+			_ = c.t.sys.ContToCall(s.tid)
+		}
+	})
+}
+
+// endObserved lets a thread go on that has stopped at the end of a call of Observe.
+func (c *Calls) endObserved(s *stoppedCall) {
+	if regs, err := c.t.sys.GetRegs(s.tid); err == nil {
+		reportSuccess(&regs, s.other.seen)
+	}
+	c.t.resume(s.tid, 0)
+	c.drop(s.tid)
+}
+
+// reportSuccess calls seen, which may be nil, unless a call has failed or was interrupted.
+func reportSuccess(regs *kernel.Regs, seen func(result int)) {
+	if result := int(arch.Result(regs)); seen != nil && result >= 0 {
+		seen(result)
+	}
 }
 
 // TraceExec attaches to a process that waits in an announced execve(2), until it has executed a program. If a checkpoint

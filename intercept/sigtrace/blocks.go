@@ -42,8 +42,12 @@ func (c call) blocks() bool {
 		return c.args[2]&unix.MSG_DONTWAIT == 0 && c.waitsFor(0, unix.POLLOUT)
 	case unix.SYS_SENDTO, unix.SYS_SENDMMSG:
 		return c.args[3]&unix.MSG_DONTWAIT == 0 && c.waitsFor(0, unix.POLLOUT)
-	case unix.SYS_ACCEPT, unix.SYS_ACCEPT4:
+	case unix.SYS_ACCEPT, unix.SYS_ACCEPT4, unix.SYS_READ:
 		return c.waitsFor(0, unix.POLLIN)
+	case unix.SYS_WAIT4:
+		return c.args[2]&unix.WNOHANG == 0
+	case unix.SYS_WAITID:
+		return c.args[3]&unix.WNOHANG == 0
 	case unix.SYS_RECVMSG:
 		return c.args[2]&unix.MSG_DONTWAIT == 0 && c.waitsFor(0, unix.POLLIN)
 	case unix.SYS_RECVFROM, unix.SYS_RECVMMSG:

@@ -52,7 +52,8 @@ type otherCall struct {
 	returned bool
 	result   int64
 	done     chan<- error
-	idle     unix.Errno // not 0 for a call of replace, which has its own mask and is not entered again
+	seen     func(result int) // set if it is the thread's own call: see Observe
+	idle     unix.Errno       // not 0 for a call of replace, which has its own mask and is not entered again
 }
 
 // Intercept starts a tracer that is attached to all processes, and returns the calls at which they stop. Those that a
@@ -173,6 +174,9 @@ func (c *Calls) Next(a *kernel.Announced) error {
 	return nil
 }
 
+// IsQueued reports whether Next would not wait.
+func (c *Calls) IsQueued() bool { return ready(c.queue[0], unix.POLLIN) }
+
 // Filter returns SECCOMP_RET_DATA of the newest filter that has announced a waiting call.
 func (c *Calls) Filter(id uint64) int {
 	if s := c.find(id); s != nil {
@@ -275,6 +279,9 @@ func (c *Calls) beginOther(s *stoppedCall, other *otherCall, nr uint64, args []u
 func (c *Calls) stepOther(s *stoppedCall, ws unix.WaitStatus) {
 	sys, other, sig := c.t.sys, s.other, unix.Signal(0)
 	switch event := int(ws) >> 16; {
+	case ws.StopSignal() == ptrace.CallStop && other.seen != nil:
+		c.endObserved(s)
+		return
 	case ws.StopSignal() == ptrace.CallStop && other.idle != 0:
 		c.endReplaced(s)
 		return

@@ -11,7 +11,7 @@
 // twice. A call that would block anyway, like a write to a full pipe, keeps its EINTR.
 //
 // Before Linux 5.19 signals also interrupt calls that the listener has received. It then has the
-// caller stopped for the time of the call: see [Hold]. [Tracer.Amend] uses such a stop on any kernel.
+// caller stopped for the time of the call: see [Hold]. [Tracer.Claim] uses such a stop on any kernel.
 //
 // On kernels without a listener, the tracer is attached to all processes, and takes its place: see [Calls].
 //

@@ -25,6 +25,7 @@ type Hold struct {
 	stopping chan<- error // set until the thread has stopped
 	detach   bool         // it is traced only for this call
 	replay   *replay
+	seen     func(result int) // see Observe
 }
 
 // Hold stops a thread that waits in an announced call.

@@ -58,7 +58,9 @@ func (h *Hold) interruptIfDue() {
 	if st, err := procfs.ReadStatus(h.tid); err == nil && (st.SigPnd|st.ShdPnd)&^h.replay.mask != 0 || h.replay.deferred {
 		_ = h.t.sys.Interrupt(h.tid)
 	}
-	h.replay.watch.Reset(signalDelay)
+	if r := h.replay; r.masked || !r.entered { // else signals and stops end the call by themselves
+		r.watch.Reset(signalDelay)
+	}
 }
 
 // replayStopped is takes during a replay.
@@ -69,6 +71,7 @@ func (h *Hold) replayStopped(ws unix.WaitStatus, regs *kernel.Regs) bool {
 	case ws.StopSignal() == ptrace.CallStop:
 		r.entered = !r.entered
 		if !r.entered && (!interrupted || !r.made) {
+			reportSuccess(regs, h.seen)
 			_ = h.t.sys.SetSigMask(h.tid, r.mask)
 			if r.deferred {
 				_ = h.t.sys.Interrupt(h.tid)

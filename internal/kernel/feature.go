@@ -26,7 +26,6 @@ const (
 	Optional       Purpose = iota // there is a fallback
 	ForCheckpoints                // no job can be protected without it
 	ForFiles                      // files roll back only with one of the features with this purpose
-	ForIncremental                // incremental checkpoints need one of the features with this purpose
 )
 
 // FeatureInfo is a row of the table of features.

@@ -2,7 +2,6 @@ package kernel
 
 import (
 	"errors"
-	"slices"
 	"testing"
 )
 
@@ -11,7 +10,7 @@ func TestProbesFindWhatTheVersionHas(t *testing.T) {
 	t.Setenv(WithoutEnv, "")
 	for _, row := range Features() {
 		err := row.Name.Check()
-		configurable := slices.Contains([]Feature{SoftDirty, QuotactlFD}, row.Name)
+		configurable := row.Name == QuotactlFD
 		if err != nil && !configurable && !Older(Release(), row.Since) {
 			t.Errorf("%s: %v", row.Name, err)
 		}
@@ -38,7 +37,7 @@ func TestPresets(t *testing.T) {
 	}{
 		{"rhel8", Pidfd, CloseRangeCloexec},
 		{"rhel9", WaitKillable, DontneedLocked},
-		{"rhel9,soft-dirty", SoftDirty, SeccompNotify},
+		{"rhel9,clone3", CloneSetTID, SeccompNotify},
 		{"ubuntu22.04", DontneedLocked, SocketBufLock},
 		{"debian11", CloseRangeCloexec, CloseRange},
 	} {

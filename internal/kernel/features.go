@@ -2,7 +2,6 @@ package kernel
 
 // The features. docs/kernels.md shows their table.
 const (
-	SoftDirty               Feature = "soft-dirty"
 	SeccompTrace            Feature = "seccomp-trace"
 	PtraceSavedMask         Feature = "ptrace-saved-mask"
 	Fsopen                  Feature = "fsopen"
@@ -34,12 +33,12 @@ const (
 	HandleFID               Feature = "at-handle-fid"
 	SeccompSyncWakeUp       Feature = "seccomp-sync-wake-up"
 	PagemapScan             Feature = "pagemap-scan"
+	MapDroppable            Feature = "map-droppable"
 	TimerIDs                Feature = "timer-ids"
 	TCPRTOMax               Feature = "tcp-rto-max"
 )
 
 var features = []FeatureInfo{
-	{SoftDirty, "soft-dirty bits", "3.11", ForIncremental, "every checkpoint holds all memory, unless there is PAGEMAP_SCAN", cached(probeSoftDirty)},
 	{SeccompTrace, "SECCOMP_RET_TRACE", "4.14", ForFiles, "only the lengths of open files roll back, unless there is seccomp user notification", cached(probeSeccompTrace)},
 	{PtraceSavedMask, "PTRACE_GETSIGMASK during sigsuspend", "5.1", Optional, "nothing is lost: the thread makes a call first", cached(probePtraceSavedMask)},
 	{Fsopen, "fsopen", "5.2", Optional, "a checkpoint refuses open POSIX message queues", cached(probeFsopen)},
@@ -70,7 +69,8 @@ var features = []FeatureInfo{
 	{EventfdSemaphore, "eventfd-semaphore in /proc/PID/fdinfo", "6.5", Optional, "a checkpoint reads and refills each eventfd, which may cause one more edge in epoll", cached(probeEventfdSemaphore)},
 	{HandleFID, "AT_HANDLE_FID", "6.5", Optional, "on some file systems, files are told apart by their birth times", cached(probeHandleFID)},
 	{SeccompSyncWakeUp, "SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP", "6.6", Optional, "file operations that are journaled take longer", cached(probeSeccompSyncWakeUp)},
-	{PagemapScan, "PAGEMAP_SCAN with UFFD_FEATURE_WP_ASYNC", "6.7", ForIncremental, "written pages are found by soft-dirty bits", cached(probePagemapScan)},
+	{PagemapScan, "PAGEMAP_SCAN with UFFD_FEATURE_WP_ASYNC", "6.7", Optional, "each checkpoint reads all memory to find what has changed", cached(probePagemapScan)},
+	{MapDroppable, "MAP_DROPPABLE", "6.11", Optional, "nothing is lost: such memory of a newer kernel restarts as ordinary memory", cached(probeMapDroppable)},
 	{TimerIDs, "PR_TIMER_CREATE_RESTORE_IDS", "6.15", Optional, "a rollback in place fails if a POSIX timer was deleted since the checkpoint; a restart works", cached(probeTimerIDs)},
 	{TCPRTOMax, "tcp_rto_max_ms", "6.15", Optional, "ranks take longer to go on after a network outage", cached(probeTCPRTOMax)},
 }

@@ -5,14 +5,12 @@ import (
 	"errors"
 	"io"
 	"os"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 )
 
 // Bits of a page's entry in /proc/PID/pagemap that every kernel reports.
 const (
-	EntrySoftDirty = 1 << 55 // written since clear_refs; always 0 without the feature SoftDirty
 	EntryExclusive = 1 << 56 // mapped here and nowhere else; not set for swapped pages
 	EntryProtected = 1 << 57 // write-protected by a userfaultfd; Linux 5.13, 0 before
 	EntryGuard     = 1 << 58 // a guard region of madvise(2); Linux 6.15, 0 before
@@ -20,21 +18,6 @@ const (
 	EntrySwapped   = 1 << 62 // also while the kernel moves the page
 	EntryPresent   = 1 << 63
 )
-
-// ClearSoftDirty clears the soft-dirty bits of all pages of a process.
-//
-// Expected errors: *Error with ENOENT, EACCES. Source: proc_pid_clear_refs(5).
-func (s *Sys) ClearSoftDirty(pid int) error {
-	return s.do("clear soft-dirty", pid, func() error {
-		fd, err := unix.Open("/proc/"+strconv.Itoa(pid)+"/clear_refs", unix.O_WRONLY|unix.O_CLOEXEC, 0)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = unix.Close(fd) }() // nothing is buffered
-		_, err = unix.Write(fd, []byte("4"))
-		return err
-	})
-}
 
 // PagemapRead returns, in ascending order, the runs of pages within the ranges whose entries are
 // accepted by match. It reports less than PagemapScan, reads 8 bytes for every page that could be

@@ -53,6 +53,14 @@ func probeFsopen() error {
 	return err
 }
 
+func probeMapDroppable() error {
+	page, err := unix.Mmap(-1, 0, 1, unix.PROT_READ, unix.MAP_DROPPABLE|unix.MAP_ANONYMOUS)
+	if err != nil {
+		return err
+	}
+	return unix.Munmap(page)
+}
+
 func probePidfd() error {
 	if err := answers(unix.EINVAL, unix.SYS_PIDFD_OPEN, 0, 0, 0); err != nil {
 		return err

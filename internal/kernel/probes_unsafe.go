@@ -23,28 +23,6 @@ func probeSeccompTrace() error {
 	return errorOf(unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_GET_ACTION_AVAIL, 0, uintptr(unsafe.Pointer(&action))))
 }
 
-// probeSoftDirty writes to a new page. Kernels without CONFIG_MEM_SOFT_DIRTY accept clear_refs,
-// but never set the bit.
-func probeSoftDirty() error {
-	page, err := unix.Mmap(-1, 0, os.Getpagesize(), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = unix.Munmap(page) }()
-	page[0] = 1
-	pagemap, err := os.Open("/proc/self/pagemap")
-	if err != nil {
-		return err
-	}
-	defer pagemap.Close()
-	at := uint64(uintptr(unsafe.Pointer(&page[0])))
-	dirty, err := New(nil).PagemapRead(pagemap, 0, []Range{{at, at + uint64(len(page))}}, func(entry uint64) bool { return entry&EntrySoftDirty != 0 })
-	if err == nil && len(dirty) == 0 {
-		return errNoEffect
-	}
-	return err
-}
-
 func probePagemapScan() error {
 	fd, err := New(nil).UffdOpen()
 	if err != nil {

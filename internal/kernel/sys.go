@@ -63,7 +63,7 @@ func ended(s *Sys, op string, pid int, err error) error {
 	switch op {
 	case "ptrace getregs", "ptrace setregs", "ptrace detach", "ptrace getregset xstate", "pidfd_getfd", "kcmp",
 		"getsockname", "setsockopt", "bind", "epoll_ctl add",
-		"pread /proc/pid/mem", "pwrite /proc/pid/mem", "clear soft-dirty", "uffd register":
+		"pread /proc/pid/mem", "pwrite /proc/pid/mem", "uffd register":
 		progressed(s)
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 type fileHandler struct{ w *Witness }
 
 func (h fileHandler) Handle(c *intercept.Call) bool {
-	if c.EnsureProgress() {
+	if c.EnsureProgress() && (c.NR != unix.SYS_GETDENTS64 || !h.w.hideEntries(c)) && !h.w.relay.answerSync(c) {
 		(&request{Call: c, w: h.w}).answer()
 	}
 	return true
@@ -34,11 +34,10 @@ func (r *request) answer() {
 	if spareMask(r) || r.op == call.Unlink && r.err == nil && r.w.Kept.spare(r.Call, r.names[0]) {
 		return
 	}
-	r.noteWatched()
-	r.awaitRelay()
-	if r.w.reads && r.err == nil && r.onlyReads() && !ofSystem(r.names[0].Name) {
-		r.w.files.Reading(r.located(r.names[0]))
+	if r.w.relay.intercede(r) {
+		return
 	}
+	r.noteOpen()
 	in, err := r.intent(c)
 	switch {
 	case errors.Is(err, errHarmless), errors.Is(err, intercept.ErrInvalid):

@@ -184,10 +184,10 @@ func (r *request) openFlags() (int, error) {
 	return int(how[0] & validFlags), err
 }
 
-// onlyReads reports whether the call is an open that changes nothing.
+// onlyReads reports whether the call is an open that changes nothing, or executes a file.
 func (r *request) onlyReads() bool {
 	if r.NR != arch.SysOpen && r.NR != unix.SYS_OPENAT && r.NR != unix.SYS_OPENAT2 {
-		return false
+		return r.NR == unix.SYS_EXECVE || r.NR == unix.SYS_EXECVEAT
 	}
 	flags, err := r.openFlags()
 	return err == nil && flags&changing == 0

@@ -10,7 +10,7 @@ import (
 // Op is what is asked of the witness of a pod.
 type Op string
 
-// The ops are the methods of journal.Journal, except for Stop, Progress and those from Watch on.
+// The ops are the methods of journal.Journal, except for Stop, Progress and those from Changed on.
 const (
 	Open    Op = "open"    // cover Dirs under Key, maybe Shared; the calls are announced from then on. Before any process is started
 	Start   Op = "start"   // epoch 0, before any process is started; the next Begin or Back reports a failure
@@ -30,8 +30,7 @@ const (
 	Confess   Op = "confess"   // as Node, with Playing; it flushes first
 	Overruns  Op = "overruns"
 
-	Watch  Op = "watch"  // replaces the Watched of Open
-	Opened Op = "opened" // which of those the processes have opened for reading
+	Changed Op = "changed" // as Findings, the inputs that repeated work has read in another version, and disks that were full
 
 	Scratch Op = "scratch" // lists the scratch files that the job has created, or with Scratch resets that list
 
@@ -47,7 +46,6 @@ type Order struct {
 	Dirs    []string   `json:"dirs,omitempty"`
 	Key     string     `json:"key,omitempty"`
 	Shared  bool       `json:"shared,omitempty"` // Open: processes on other nodes may change the files, too
-	Reads   bool       `json:"reads,omitempty"`  // Open: announce opens for reading on any file system; for tests
 	Epoch   job.Epoch  `json:"epoch,omitempty"`
 	Oldest  job.Epoch  `json:"oldest,omitempty"` // Begin: to which the job may return
 	Claim   string     `json:"claim,omitempty"`
@@ -58,9 +56,10 @@ type Order struct {
 	Exempt     []string       `json:"exempt,omitempty"`            // Open: as in journal.Config
 	AsideLimit int64          `json:"aside_limit_bytes,omitempty"` // likewise
 	OnConflict job.OnConflict `json:"on_conflict,omitempty"`       // Back
-	Watched    []string       `json:"watched,omitempty"`           // Open, Watch: paths; at Open they imply Reads
-	Relayed    []string       `json:"relayed,omitempty"`           // Open: base names of files to which the processes' output is relayed; imply Reads
-	Relay      string         `json:"relay,omitempty"`             // Open: unix socket that closes a connection when those files are up to date
+	Relayed    []string       `json:"relayed,omitempty"`           // Open: as job.Script.Outputs
+	Relay      string         `json:"relay,omitempty"`             // Open: unix socket that sends the pipes of that output when the files are up to date
+
+	ImageDevice uint64 `json:"image_device,omitempty"` // Open: as in journal.Config
 
 	// Detached, for Open, says that no Plan will come. Then all files that may grow large get watched numbers at once.
 	Detached bool `json:"detached,omitempty"`
@@ -105,7 +104,6 @@ type Answer struct {
 	Wrote     bool          `json:"wrote,omitempty"` // Begin, Back
 	Overtaken bool          `json:"overtaken,omitempty"`
 	Overruns  []job.Overrun `json:"overruns,omitempty"`
-	Opened    []string      `json:"opened,omitempty"`
 
 	Loss job.JournalLoss `json:"loss,omitzero"`
 

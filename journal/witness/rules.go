@@ -59,8 +59,9 @@ func seenRules(first, last int) (all []intercept.Rule) {
 func (h fileHandler) Rules() []intercept.Rule {
 	on, has, lacks := intercept.On, intercept.Has, intercept.Lacks
 	all := append(seenRules(intercept.FirstWatched, intercept.LastWatched),
-		on(unix.SYS_OPENAT, has(2, changing)),
-		on(arch.SysOpen, has(1, changing)),
+		on(unix.SYS_OPENAT, lacks(2, unread)), on(unix.SYS_OPENAT, has(2, changing)),
+		on(arch.SysOpen, lacks(1, unread)), on(arch.SysOpen, has(1, changing)),
+		on(unix.SYS_GETDENTS64),
 		// Without O_APPEND a program may change what it could only add to before.
 		on(unix.SYS_FCNTL, intercept.Is(1, unix.F_SETFL), lacks(2, unix.O_APPEND)),
 		// sendmsg may pass a descriptor. Libraries that send messages with it suppress SIGPIPE.
@@ -70,10 +71,7 @@ func (h fileHandler) Rules() []intercept.Rule {
 		// Other jobs must know of the directories and lock files that this one needs.
 		on(unix.SYS_CHDIR), on(unix.SYS_FLOCK, lacks(1, unix.LOCK_UN)),
 		on(unix.SYS_PIDFD_GETFD)) // another process may watch other numbers
-	if h.w.reads {
-		all = append(all, on(unix.SYS_OPENAT, lacks(2, unread)), on(arch.SysOpen, lacks(1, unread)))
-	}
-	all = intercept.Frequent(all...)
+	all = append(intercept.Frequent(all...), h.w.relay.listRules()...)
 	for _, nr := range announced() {
 		all = append(all, on(int32(nr)))
 	}

@@ -28,17 +28,16 @@ type Witness struct {
 	Masked []string
 	Kept   Kept
 
-	files   *journal.Journal // nil before Open, and without a journal
-	reads   bool             // opens for reading are announced, too
-	eager   bool             // Order.Detached
-	outside seen
-	watched watched
-	relayed []string // as in Order
-	relay   string
-	scratch *scratchdir.Names // nil if they are not recorded
-	pending pendingCalls
-	seen    map[int32]onSeen // by the number of the call
-	moving  moving
+	files       *journal.Journal // nil before Open, and without a journal
+	revalidates bool             // an open for reading may find a file that another node has replaced
+	eager       bool             // Order.Detached
+	outside     seen
+	changed     changedInputs
+	relay       relay
+	scratch     *scratchdir.Names // nil if they are not recorded
+	pending     pendingCalls
+	seen        map[int32]onSeen // by the number of the call
+	moving      moving
 
 	looking sync.Mutex // for overruns: a file server that hangs takes one thread, however often it is asked
 
@@ -50,6 +49,9 @@ func (w *Witness) Configure(cfg *intercept.Config) {
 	cfg.Watch, cfg.NewCall = seenRules, w.pending.finish
 	cfg.Report = func(err error) { w.outside.add(&w.outside.unseen, err.Error()) }
 }
+
+// Journal returns the journal, once IsOpen.
+func (w *Witness) Journal() *journal.Journal { return w.files }
 
 // IsOpen reports whether there is a journal.
 func (w *Witness) IsOpen() bool { return w.files != nil }
@@ -91,7 +93,7 @@ func (w *Witness) open(o Order) error {
 	}
 	j, err := journal.Open(journal.Config{
 		Dirs: o.Dirs, Key: o.Key, Exempt: o.Exempt, AsideLimit: o.AsideLimit, LogOverlays: true,
-		Follow: true, Alone: !o.Shared, Largest: math.MaxInt64,
+		Follow: true, Alone: !o.Shared, ImageDevice: o.ImageDevice, Largest: math.MaxInt64,
 	})
 	switch {
 	case errors.Is(err, statefile.ErrNewer):
@@ -101,9 +103,8 @@ func (w *Witness) open(o Order) error {
 		return fmt.Errorf("%w: %w", ErrNone, err)
 	}
 	j.WatchCloses(func() []journal.Writer { return allWriters() })
-	w.reads = o.Reads || len(o.Watched)+len(o.Relayed) > 0 || o.Shared && j.CachesNames()
-	w.relayed, w.relay, w.eager = o.Relayed, o.Relay, o.Detached
-	w.watched.set(o.Watched)
+	w.revalidates = o.Shared && j.CachesNames()
+	w.relay, w.eager = relay{o.Relayed, o.Relay}, o.Detached
 	w.seen, w.moving.last = callsOnSeen(), map[int]move{}
 	err = w.Intercept(fileHandler{w}, func() {
 		w.files = j
@@ -177,10 +178,8 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		a.Overruns, err = w.files.Overruns()
 	case Loss:
 		a.Loss = awaitLoss(ctx, w.files, o.Known)
-	case Watch:
-		w.watched.set(o.Watched)
-	case Opened:
-		a.Opened = w.watched.list()
+	case Changed:
+		a.Findings = append(w.changed.list(), w.files.Status.ListShortages()...)
 	case End:
 		err = w.files.End()
 	default:

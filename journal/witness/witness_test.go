@@ -139,7 +139,7 @@ func TestReadsGoOn(t *testing.T) {
 	prog := progtest.Build(t, "testdata/calls.c")
 	plain := newPod(t, t.TempDir(), false).run(prog)
 	p := newPod(t, t.TempDir(), false)
-	p.order(witness.Order{Op: witness.Open, Dirs: []string{p.dir}, Key: "test", Reads: true})
+	p.order(witness.Order{Op: witness.Open, Dirs: []string{p.dir}, Key: "test"})
 	p.order(witness.Order{Op: witness.Begin, Epoch: 1})
 	if seen := p.run(prog); plain == "" || plain != seen {
 		t.Error(differences(plain, seen))

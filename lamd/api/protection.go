@@ -140,9 +140,7 @@ func notesText(j *scheduler.Job) []string {
 		{job.NoteDirectory, "the result may be wrong, as a recovery rolled the ranks back but not their files"},
 		{job.NoteOutput, "output was lost or repeated"},
 		{job.NoteFile, "these files may not be those of an undisturbed run, as a recovery did not put them back"},
-		{job.NoteDoubt, "whether a recovery put these files back is not known"},
-		{job.NoteCallback, "callbacks of the program failed after a checkpoint or a recovery"},
-		{job.NoteStartTime, "a recovery changed the start times of processes, which misleads a program that compares them"},
+		{job.NoteCallback, "the result may be wrong, as callbacks of the program failed after a checkpoint or a recovery"},
 		{job.NoteAttribute, "a recovery did not put these attributes back, which does not change results"},
 		{job.NoteInfo, "notes on recoveries, which do not change results"},
 	} {

@@ -28,8 +28,6 @@ func explains(r Result, verdict string) bool {
 	switch r.Check {
 	case checkJournal:
 		return verdict == Files
-	case checkTracking:
-		return verdict == Incremental
 	case checkKernel, checkUserns, checkPIDns, checkMountns, checkIPCns, checkJob, checkMounts, checkTrace, checkPIDs, checkUnix:
 		return verdict == OneNode || verdict == SeveralNodes
 	}

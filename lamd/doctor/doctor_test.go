@@ -95,7 +95,7 @@ func TestRoom(t *testing.T) {
 }
 
 func TestFeatures(t *testing.T) {
-	for without, verdict := range map[string]string{"openat2": OneNode, "seccomp-notify,seccomp-trace": Files, "soft-dirty,pagemap-scan": Incremental} {
+	for without, verdict := range map[string]string{"openat2": OneNode, "seccomp-notify,seccomp-trace": Files} {
 		t.Setenv(kernel.WithoutEnv, without)
 		if all := features(); Cure(all, verdict) == "" || Healthy(all) == (verdict == OneNode) {
 			t.Errorf("without %s: %+v", without, all)

@@ -1,9 +1,7 @@
 package doctor
 
 import (
-	"errors"
 	"runtime"
-	"strings"
 
 	"github.com/lampause/lampause/internal/kernel"
 )
@@ -25,33 +23,14 @@ func features() []Result {
 	if kernel.InterceptsByPtrace() {
 		journal, noJournal = "by ptrace: file operations take longer, and debuggers cannot attach to a job", nil
 	}
-	tracking, noTracking := probe(kernel.ForIncremental)
-	if tracking != "" { // one way is enough
-		noTracking = nil
+	tracking := kernel.PagemapScan.Info().What
+	if !kernel.PagemapScan.Available() {
+		tracking = "by sums: each checkpoint reads all memory"
 	}
 	return []Result{
 		base,
 		result(checkJournal, noJournal, journal, Warn,
 			"a kernel with CONFIG_SECCOMP_FILTER, and no container that forbids seccomp; without it only the lengths of open files roll back"),
-		result(checkTracking, noTracking, tracking, Warn,
-			"a kernel with CONFIG_MEM_SOFT_DIRTY, or Linux 6.7 or later with CONFIG_USERFAULTFD; without either every checkpoint writes all memory"),
+		{Check: checkTracking, Status: OK, Detail: tracking},
 	}
-}
-
-// probe names the features with a purpose that the kernel has, and those that it lacks.
-func probe(purpose kernel.Purpose) (present string, missing error) {
-	var has, lacks []string
-	for _, f := range kernel.Features() {
-		switch {
-		case f.Purpose != purpose:
-		case f.Name.Available():
-			has = append(has, f.What)
-		default:
-			lacks = append(lacks, f.What)
-		}
-	}
-	if len(lacks) > 0 {
-		missing = errors.New("no " + strings.Join(lacks, ", no "))
-	}
-	return strings.Join(has, ", "), missing
 }

@@ -2,73 +2,26 @@ package pod
 
 import (
 	"context"
-	"errors"
+	"slices"
 	"strings"
 	"time"
 
-	"github.com/lampause/lampause/engine/startfiles"
 	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/base/wait"
 	"github.com/lampause/lampause/job"
-	"github.com/lampause/lampause/journal/witness"
 	"github.com/lampause/lampause/lamd/pod/files"
 	"github.com/lampause/lampause/lamd/pod/record"
 )
 
-// restoreStart is the restore of a job that had no checkpoint, and so has no copy of its code and inputs. The
-// first pod checks them, now that the job's own changes are rolled back.
-//
-// Expected errors: *job.ConflictError.
-func (s *supervisor) restoreStart(ctx context.Context, inc job.Incarnation) (r podapi.PhaseReply, err error) {
-	if spec := &s.spec.Spec; s.spec.Placement.Pod == 0 {
-		var changed []job.Conflict
-		if changed, r.Notes = startfiles.Compare(ctx, spec.StartFiles, spec.FilesDirs, spec.FilesExempt); len(changed) > 0 {
-			return r, &job.ConflictError{Conflicts: changed}
-		}
-	}
-	if s.spec.Spec.StartDir != nil {
-		_, err := s.procs.Files(ctx, witness.Order{Op: witness.Watch, Watched: s.compareDir(ctx)})
-		if err != nil && !errors.Is(err, witness.ErrNone) {
-			return r, err
-		}
-	}
-	return r, s.stdio.StartAgain(inc)
-}
-
-// compareDir returns the changed files in the working directory of a job that starts again. Until the rollback
-// they include the job's own.
-func (s *supervisor) compareDir(ctx context.Context) (changed []string) {
-	spec := &s.spec.Spec
-	switch {
-	case spec.StartDir == nil, s.spec.Restore && !s.spec.StartsAgain:
-		return nil
-	case s.spec.Restore:
-		changed = startfiles.Changed(ctx, spec.StartDir, spec.FilesDirs, spec.FilesExempt)
-	default: // ranks of other pods may be writing already
-		changed = spec.StartDir.Changed
-	}
-	s.changed.Store(&changed)
-	return changed
-}
-
-// compareAtLaunch is compareDir before the locks of a lost node have expired. restoreStart compares again.
-func (s *supervisor) compareAtLaunch(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, startfiles.SurveyTime)
-	defer cancel()
-	return s.compareDir(ctx)
-}
-
-// changedReads names the files of compareDir that the ranks have read. The leader gets that with their exits or with a
-// recovery, and images keep it until then.
-func (s *supervisor) changedReads(ctx context.Context) []job.Note {
-	if changed := s.changed.Load(); changed != nil {
-		return undo.ChangedReads(ctx, s.procs.Files, *changed)
-	}
+// listFindings names what may have changed the result while the ranks ran. The leader gets that with the exits of the ranks or with
+// a recovery, and images keep it until then.
+func (s *supervisor) listFindings(ctx context.Context) []job.Note {
+	notes := append(undo.ListFindings(ctx, s.procs.Files), s.net.Findings()...)
 	if x := s.kept.Load(); x != nil {
-		return x.Findings
+		notes = append(notes, slices.DeleteFunc(slices.Clone(x.Findings), func(n job.Note) bool { return slices.Contains(notes, n) })...)
 	}
-	return nil
+	return notes
 }
 
 // startAgain is the release of a job that had no checkpoint: its ranks start from the beginning.

@@ -44,7 +44,7 @@ func (s *supervisor) tellEnd(exit job.Exit) {
 		s.warnUnusedFabric()
 	}
 	ev := podapi.Event{Kind: record.Exit, Rank: exit.Rank, Exit: &exit}
-	if notes := s.changedReads(context.Background()); len(notes) > 0 {
+	if notes := s.listFindings(context.Background()); len(notes) > 0 {
 		ev.Notes = &notes
 	}
 	s.events.Add(ev)

@@ -32,7 +32,7 @@ type extra struct {
 	Services []uint16 `json:"services,omitempty"` // hostnet.Network.Services
 
 	Files    undo.Footprint `json:"files,omitzero"`
-	Findings []job.Note     `json:"findings,omitempty"` // of changedReads
+	Findings []job.Note     `json:"findings,omitempty"` // of listFindings
 	Awaited  []string       `json:"awaited,omitempty"`  // of a pod that leaves: files whose locks another program gets when it ends
 }
 

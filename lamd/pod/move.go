@@ -147,7 +147,7 @@ func (s *supervisor) rejoin(ctx context.Context, q podapi.PhaseRequest) (podapi.
 	if err != nil {
 		return r, err
 	}
-	r.Notes = append(r.Notes, s.changedReads(ctx)...)
+	r.Notes = append(r.Notes, s.listFindings(ctx)...)
 	s.procs.PutBack(x.Exits)
 	s.tentative = nil
 	return r, s.putBack(x, q, false)

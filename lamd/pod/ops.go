@@ -208,7 +208,7 @@ func (s *supervisor) write(ctx context.Context, q podapi.PhaseRequest) (podapi.P
 	if x == nil || x.Epoch != q.Epoch {
 		return podapi.PhaseReply{}, fmt.Errorf("nothing is captured of epoch %d", q.Epoch)
 	}
-	x.Findings = s.changedReads(ctx)
+	x.Findings = s.listFindings(ctx)
 	full := *x
 	var err error
 	if full.State, err = s.stdio.WithTails(x.State, before); err != nil {
@@ -358,7 +358,7 @@ func (s *supervisor) restore(ctx context.Context, q podapi.PhaseRequest) (podapi
 		return podapi.PhaseReply{}, err
 	}
 	if q.Epoch == 0 { // the release starts the ranks
-		return s.restoreStart(ctx, q.Incarnation)
+		return podapi.PhaseReply{}, s.stdio.StartAgain(q.Incarnation)
 	}
 	s.standStill()
 	var x *extra

@@ -83,7 +83,6 @@ type supervisor struct {
 	end context.CancelCauseFunc
 
 	header    atomic.Pointer[podapi.Header] // of the newest incarnation
-	changed   atomic.Pointer[[]string]      // the result of compareDir
 	kept      atomic.Pointer[extra]         // of the newest committed epoch, nil before the first
 	tentative *extra                        // of the checkpoint under way; only ops use it, which run one at a time
 	standing  atomic.Bool                   // the pod is on standby
@@ -157,8 +156,8 @@ func newSupervisor(dir string, owner launch.Owner, log zerolog.Logger) (*supervi
 func (s *supervisor) filesOf(spec *podapi.PodSpec, scope *scratchdir.Scope) launch.Files {
 	f := undo.FilesOf(&spec.Spec)
 	return launch.Files{
-		Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit, Shared: len(spec.Layout) > 1, Start: spec.JournalStart, Watched: s.compareAtLaunch,
-		Relayed: s.scriptOutputs(), Relay: stdio.FlushSocket + s.suffix, Scratch: scope,
+		Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit, Shared: len(spec.Layout) > 1, Start: spec.JournalStart,
+		Relayed: s.scriptOutputs(), Relay: stdio.FlushSocket + s.suffix, Scratch: scope, Images: spec.ImageDir,
 	}
 }
 

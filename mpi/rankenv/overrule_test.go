@@ -72,16 +72,17 @@ func TestOverruleReadsFiles(t *testing.T) {
 	}
 }
 
-// A pod without the corrections of Open MPI 4 does not offer the faulty component, also after a module has asked for it.
-func TestUncorrectedPodHasNoPt2pt(t *testing.T) {
-	env := Make(nil, Target{Pod: true, Uncorrected: true})
-	for _, env := range [][]string{env, Overrule(append(slices.Clone(env), "OMPI_MCA_osc=pt2pt"), "/bin/true", nil)} {
-		if got := parse(env)["OMPI_MCA_osc"]; got != "^ucx,portals4,pt2pt" {
-			t.Errorf("osc %q", got)
+func TestUncorrectedOpenMPI4IsRefused(t *testing.T) {
+	for _, pod := range []bool{false, true} {
+		env := Make(nil, Target{Pod: pod, Uncorrected: true})
+		for _, env := range [][]string{env, Overrule(append(slices.Clone(env), "OMPI_MCA_rte=orte"), "/bin/true", nil)} {
+			if got := parse(env)["OMPI_MCA_rte"]; got != refusal {
+				t.Errorf("rte %q", got)
+			}
 		}
-	}
-	if got := parse(Make(nil, Target{Pod: true}))["OMPI_MCA_osc"]; strings.Contains(got, "pt2pt") {
-		t.Errorf("with the corrections: osc %q", got)
+		if got := parse(Make(env, Target{Pod: pod}))["OMPI_MCA_rte"]; got != "" {
+			t.Errorf("with the corrections: rte %q", got)
+		}
 	}
 }
 

@@ -26,7 +26,9 @@ type Target struct {
 	Fabric   string    // in a pod: job.Spec.Fabric
 	// MPILibrary is job.Spec.MPILibrary, in a pod.
 	MPILibrary string
-	// Uncorrected says that a pod lacks companion.OpenMPIHook.
+	// Components, outside of a pod, has companion.OpenMPIHook if the installation lacks that.
+	Components string
+	// Uncorrected says that the job lacks companion.OpenMPIHook.
 	Uncorrected bool
 	Set         map[string]string // further variables, which replace inherited ones
 	// Temp is a directory that belongs to the job and moves with it, as for WithTemp. It may be "".
@@ -66,6 +68,12 @@ func Make(env []string, t Target) []string {
 		v.launchInPods(*t.Launcher)
 	}
 	v[linkVariable] = t.link()
+	if v.drop(componentsVariable); t.Components != "" {
+		v[componentsVariable] = t.Components
+	}
+	if v["OMPI_MCA_rte"] == refusal {
+		v.drop("OMPI_MCA_rte")
+	}
 	if v.drop(uncorrectedVariable); t.Uncorrected {
 		v[uncorrectedVariable] = "1"
 	}
@@ -131,7 +139,6 @@ func (v vars) selectTransports(t Target) {
 	v.selectOpenMPI(t)
 	v.selectFabric(t)
 	v.selectLibrary(t)
-	v.avoidWrongWindows(t)
 }
 
 // vars is an environment by name.

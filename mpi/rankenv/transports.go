@@ -54,24 +54,23 @@ func (v vars) selectOpenMPI(t Target) {
 	v["OMPI_MCA_coll_hcoll_enable"], v["OMPI_MCA_coll_ucc_enable"] = "0", "0"
 	if t.Pod {
 		v.addComponents(PodComponents)
-	} else if path, err := companion.Find(companion.OpenMPIHook); err == nil { // else lam doctor reports it
+	} else if dir := v[componentsVariable]; dir != "" {
+		v.addComponents(dir)
+	} else if path, err := companion.Find(companion.OpenMPIHook); err == nil {
 		v.addComponents(filepath.Dir(path))
 	}
-}
-
-// uncorrectedVariable records Target.Uncorrected.
-const uncorrectedVariable = "LAMPAUSE_UNCORRECTED"
-
-// avoidWrongWindows leaves Open MPI 4 no way to make windows between nodes unless its faults in them are corrected.
-// Version 5 has no osc pt2pt, and needs no correction.
-func (v vars) avoidWrongWindows(t Target) {
-	if v[uncorrectedVariable] == "" {
-		return
-	}
-	if v["OMPI_MCA_osc"] = "^ucx,portals4,pt2pt"; t.Fabric != "" {
-		v["OMPI_MCA_osc"] = "sm"
+	if v[uncorrectedVariable] != "" { // only version 4 has this framework: its MPI_Init fails, and prints the name
+		v["OMPI_MCA_rte"] = refusal
 	}
 }
+
+// These variables record Target.Components and Target.Uncorrected.
+const (
+	componentsVariable  = "LAMPAUSE_COMPONENTS"
+	uncorrectedVariable = "LAMPAUSE_UNCORRECTED"
+)
+
+const refusal = "Open_MPI_4_is_refused_without_" + companion.OpenMPIHook
 
 // PodComponents is where a pod has its copy of companion.OpenMPIHook.
 const PodComponents = "/dev/shm/lam"

@@ -153,7 +153,7 @@ func tellChange(x *Restorer, file int, w *image.Watch) error {
 	default:
 		return nil
 	}
-	x.Note(job.Notef(job.NoteDoubt, "%s changed since the epoch, and the program, which watches it, is not told", w.Path))
+	x.Note(job.Notef(job.NoteState, "%s changed since the epoch, and the program, which watches it, is not told", w.Path))
 	return nil
 }
 

@@ -15,7 +15,7 @@ var rawKind = Kind{
 	Create:      func(x *Restorer, d *image.Description) (int, error) { return message.MakeRaw(x.Sys, d.Raw) },
 	Reset: func(x *Restorer, d *image.Description, _ int) error {
 		if d.Raw.Family == unix.AF_INET6 { // no call shows that option, and only connect(2) heeds it
-			x.Note(job.Notef(job.NoteAttribute, "IPv6 raw socket of protocol %d: IPV6_PKTINFO is not kept, if the program has set it", d.Raw.Protocol))
+			x.Note(job.Notef(job.NoteState, "IPv6 raw socket of protocol %d: IPV6_PKTINFO is not kept, if the program has set it", d.Raw.Protocol))
 		}
 		return nil
 	},

@@ -85,18 +85,6 @@ func (f *Frozen) dispatches(th *Thread) bool {
 	return err == nil && on
 }
 
-// Scratch returns the address of 1 KiB that only tracers write to, with WriteForce. It lies in the page
-// of the detours, and so stays in the process and its images. Nothing else writes to that page from now on.
-//
-// Expected errors: as for Batch.Run.
-func (f *Frozen) Scratch(ctx context.Context) (at uint64, err error) {
-	if at, err = onThread(f.t, func() (uint64, error) { return f.detourPage(ctx) }); err != nil {
-		return 0, err
-	}
-	_, err = writeRemainderCode(f, at)
-	return at + 0x800, err
-}
-
 // detourPage returns the address of the page, which it makes when the process
 // has none.
 func (f *Frozen) detourPage(ctx context.Context) (uint64, error) {

@@ -22,13 +22,6 @@ import (
 	"github.com/lampause/lampause/test/tier"
 )
 
-// knownDifferences are the tests that may end otherwise under lampause, with the reason. docs/programs.md lists them, too.
-func knownDifferences() map[string]string {
-	return map[string]string{
-		"test.test_os.ChownFileTests.test_chown_gid": "os.stat shows a supplementary group as nogroup",
-	}
-}
-
 // part is every of-th test of a module.
 type part struct {
 	module     string
@@ -78,7 +71,7 @@ func TestSameResults(t *testing.T) {
 					t.Logf("try %d: %s\nplainly: %s\nunder lam batch: %s", try, name, plain[name], protected[name])
 				}
 				if try == tries {
-					t.Fatalf("differences that are not known: %q", differing)
+					t.Fatalf("differences: %q", differing)
 				}
 			}
 		})
@@ -94,7 +87,7 @@ func TestSameResultsOnRHEL8(t *testing.T) {
 // results have, for each test, a line with its outcome, and the details.
 type results map[string]string
 
-// differences returns the tests with different outcomes that are not known, among some if there are any.
+// differences returns the tests with different outcomes, among some if there are any.
 func differences(plain, protected results, among []string) []string {
 	if len(among) == 0 {
 		among = slices.Concat(slices.Collect(maps.Keys(plain)), slices.Collect(maps.Keys(protected)))
@@ -103,14 +96,13 @@ func differences(plain, protected results, among []string) []string {
 	return slices.DeleteFunc(slices.Compact(among), func(name string) bool {
 		a, _, _ := strings.Cut(plain[name], "\n")
 		b, _, _ := strings.Cut(protected[name], "\n")
-		return a == b || knownDifferences()[name] != ""
+		return a == b
 	})
 }
 
 func TestDifferences(t *testing.T) {
-	known := slices.Collect(maps.Keys(knownDifferences()))[0]
-	plain := results{"same": "ok", "fails": "ok", "both": "errors\none", "missing": "ok", known: "ok"}
-	protected := results{"same": "ok", "fails": "failures\nwhy", "both": "errors\ntwo", "added": "errors", known: "errors"}
+	plain := results{"same": "ok", "fails": "ok", "both": "errors\none", "missing": "ok"}
+	protected := results{"same": "ok", "fails": "failures\nwhy", "both": "errors\ntwo", "added": "errors"}
 	if got := differences(plain, protected, nil); !slices.Equal(got, []string{"added", "fails", "missing"}) {
 		t.Errorf("%q", got)
 	}

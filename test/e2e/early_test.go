@@ -135,7 +135,7 @@ func TestStartsAgainWithRebuiltProgram(t *testing.T) {
 		c.await(time.Minute, "the start", func() bool { return r.out.String() == "ready\n" })
 		build("echo ready")
 		c.must("lam", "fail", string(c.nodeOf(1, 0)))
-		if r.endsWith(65); !strings.Contains(r.err.String(), c.dir+"/program was changed") {
+		if r.endsWith(70); !strings.Contains(r.err.String(), c.dir+"/program was changed") {
 			t.Errorf("the program is not named:\n%s", r.err.String())
 		}
 	})

@@ -119,21 +119,19 @@ func TestEverydayFiles(t *testing.T) {
 	}
 }
 
-// A program that sees nogroup does not open its copy to the user's first group.
-func TestUnknownGroupFails(t *testing.T) {
+// Python copies a group by stat and chown, as its archives do.
+func TestPythonCopiesGroups(t *testing.T) {
 	tier.Cluster(t)
 	usersHere(t)
-	const program = `import os, shutil
+	const program = `import os
 for name in "in/group/file", "in/root/file":
     was = os.stat(name)
     os.close(os.open("copy", os.O_CREAT, 0o600))
     try: os.chown("copy", -1, was.st_gid)
-    except PermissionError: pass
-    try: os.chmod("copy", was.st_mode & 0o666 & ~0o020)
-    except PermissionError: print("refused")
-    print(oct(os.stat("copy").st_mode))`
+    except PermissionError: print("refused", was.st_uid, was.st_gid)
+    print(os.stat("copy").st_gid == was.st_gid != os.getgid())`
 	e := newEveryday(prepare(t, ordinaryUser()))
-	if got := e.lam(0, []string{"batch", "python3", "-c", program}); !strings.Contains(got, "refused\n0o100600\n0o100644\n") {
+	if got := e.lam(0, []string{"batch", "python3", "-c", program}); !strings.Contains(got, "True\nrefused 0 0\nFalse\n") {
 		t.Error(got)
 	}
 }

@@ -41,7 +41,7 @@ func onSmallDisk(t *testing.T, interval, work string, test func(c *cluster, r *r
 func TestRecoveryOnAFullDisk(t *testing.T) {
 	tier.Cluster(t)
 	t.Parallel()
-	onSmallDisk(t, "1h", "exec 3>>results; head -c 30M raw >&3", func(c *cluster, r *run, sh func(string) string) {
+	onSmallDisk(t, "1h", "exec 3>>results; head -c 30M /dev/zero >&3", func(c *cluster, r *run, sh func(string) string) {
 		refused := func(r *run) {
 			r.endsWith(job.ExitConflict)
 			if said := r.err.String(); !regexp.MustCompile(`need 4\d\.\dMB`).MatchString(said) || strings.Contains(said, "--keep-changed") {

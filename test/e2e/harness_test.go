@@ -132,6 +132,8 @@ type cluster struct {
 	host     string
 	on       func(host string) []string
 	launcher string
+
+	lacksPages bool // as release.Commit.MayLackPages
 }
 
 // boot starts a cluster and makes sure that nothing of it is left at the end.

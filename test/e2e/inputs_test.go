@@ -134,7 +134,7 @@ func TestRecoveryWithChangedInputs(t *testing.T) {
 		s.loseNode(1, 1)
 		s.put(s.dir, "a", "")
 		r.endsWith(job.ExitInternal)
-		for name, want := range map[string]bool{"edited.0": true, "edited.1": true, "fortran": true, "in": false, "control": false, "rewound": false} {
+		for name, want := range map[string]bool{"edited.0": true, "edited.1": true, "fortran": true, "in": false, "control": true, "rewound": true} {
 			if strings.Contains(r.err.String(), "/"+name+" was edited") != want {
 				t.Errorf("%s: want named = %v:\n%s", name, want, r.err.String())
 			}

@@ -19,7 +19,7 @@ func TestChangedSocketOptionsComeBack(t *testing.T) {
 	formattest.Must(t, err)
 	for _, like := range tier.Names(t, 1, "debian12", "rhel9", "rhel8", "debian12+firewall") {
 		t.Run(like, func(t *testing.T) {
-			t.Setenv(kernel.WithoutEnv, strings.TrimSuffix(like, "+firewall")+",soft-dirty")
+			t.Setenv(kernel.WithoutEnv, strings.TrimSuffix(like, "+firewall"))
 			users := usersHere(t)
 			c := prepare(t, users[len(users)-1])
 			bootBehind(c, like, 2, 1)

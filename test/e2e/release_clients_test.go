@@ -129,6 +129,7 @@ func releasedSignals(old *cluster) {
 }
 
 func releasedOrders(old *cluster) {
+	old.lacksPages = false // only the clients are old
 	s := old.startStaged("")
 	for _, k := range []struct {
 		order string

@@ -56,8 +56,11 @@ func TestReleasedRaftState(t *testing.T) {
 		want := old.saveRaft()
 		old.must("lam", "halt")
 
-		// MAC addresses are derived when an entry is applied, and the first release had another rule.
-		derived := cmpopts.IgnoreMapEntries(func(key string, _ any) bool { return rel == release.First && key == "mac" })
+		// MAC addresses are derived when an entry is applied, and the first release had another rule. Inputs are no
+		// longer listed at the submission.
+		derived := cmpopts.IgnoreMapEntries(func(key string, _ any) bool {
+			return rel == release.First && key == "mac" || key == "start_files" || key == "start_dir"
+		})
 		for _, source := range []string{"log", "snapshot"} {
 			c.bootFromRaft(source)
 			got := old.raftListings()

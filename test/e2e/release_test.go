@@ -33,7 +33,11 @@ func forReleases(t *testing.T, releases []release.Commit, test func(c *cluster, 
 			u.uid, u.cred = daemon, &syscall.Credential{Uid: daemon, Gid: daemon}
 		}
 		for _, rel := range releases {
-			t.Run(string(rel), func(t *testing.T) { test(prepare(t, u), rel) })
+			t.Run(string(rel), func(t *testing.T) {
+				c := prepare(t, u)
+				c.lacksPages = rel.MayLackPages()
+				test(c, rel)
+			})
 		}
 	})
 }
@@ -54,11 +58,33 @@ func (r *run) awaitText(text string) {
 	}
 }
 
+// endsResumed is endsWith(0) for a job that has resumed from an image of the cluster's release.
+func (r *run) endsResumed() string {
+	r.c.t.Helper()
+	if !r.c.lacksPages {
+		return r.endsWith(0)
+	}
+	out := r.endsWith(job.ExitInternal)
+	var findings []string
+	harmless := false
+	for line := range strings.Lines(r.err.String()) {
+		if strings.HasSuffix(line, ":\n") {
+			harmless = strings.Contains(line, "not change results")
+		} else if !harmless && strings.HasPrefix(line, "lam attach:   ") {
+			findings = append(findings, line)
+		}
+	}
+	if len(findings) != 1 || !strings.Contains(findings[0], release.LackOfPages) {
+		r.c.t.Fatal(r.err.String())
+	}
+	return out
+}
+
 // endsWith checks the exit code of the command, and returns its output.
 func (r *run) endsWith(want int) string {
 	r.c.t.Helper()
 	code, out := r.wait()
-	if code != want || strings.Contains(r.err.String(), "is not complete") {
+	if code != want || strings.Contains(r.err.String(), "mpirun: output of job") {
 		r.c.t.Fatalf("%v: exit code %d, want %d and complete output\n%s%s", r.cmd.Args, code, want, out, r.err.String())
 	}
 	return out
@@ -147,7 +173,7 @@ func (s *stagedJob) vacate() string {
 // restartOn runs the vacated job to its end, and returns what it prints.
 func (s *stagedJob) restartOn(c *cluster) string {
 	s.pass(0, 1, 2)
-	return c.startCommand(releaseWait, "lam", "restart", "--attach", s.id.String()).endsWith(0)
+	return c.startCommand(releaseWait, "lam", "restart", "--attach", s.id.String()).endsResumed()
 }
 
 // wantUndisturbed compares output and files with those of the undisturbed run.

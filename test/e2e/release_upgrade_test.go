@@ -68,7 +68,7 @@ func (j *upgradedJob) refusal(pattern string) string {
 
 func (j *upgradedJob) finish() {
 	j.pass(1, 2)
-	j.wantUndisturbed(j.printed + j.endsWith(0))
+	j.wantUndisturbed(j.printed + j.endsResumed())
 }
 
 // TestUpgradeInPlace: the job recovers from the image that it had before the upgrade, and from a later one.

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lampause/lampause/job"
+
 	"github.com/lampause/lampause/test/progtest"
 	"github.com/lampause/lampause/test/tier"
 )
@@ -29,7 +31,7 @@ func TestLeasesAndAsynchronousIO(t *testing.T) {
 			t.Fatal(err)
 		}
 		const script = `mkdir $PMI_RANK && cd $PMI_RANK && ln -s "$0/go" go && { "$0/aio" & "$0/leases"; wait; }`
-		r := c.start(time.Minute, "-n", "2", "-ppn", "1", "--wdir", work, "--ckpt-interval", "1h", "sh", "-c", script, c.dir)
+		r := c.start(time.Minute, "-n", "2", "-ppn", "1", "--wdir", work, "--ckpt-interval", "1h", "--files-exempt", "go", "sh", "-c", script, c.dir)
 		step := func(n string) {
 			c.await(30*time.Second, "step "+n, func() bool { return strings.Count(r.out.String(), "step "+n) >= 4 })
 		}
@@ -46,7 +48,10 @@ func TestLeasesAndAsynchronousIO(t *testing.T) {
 		order("keep")
 		c.must("lam", "fail", string(c.nodeOf(1, 1)))
 		code, _ := r.wait()
-		if out := r.out.String(); code != 0 || strings.Count(out, "fine") != 4 || strings.Contains(out, "lost") || strings.Contains(out, "not possible") {
+		// Step 2 is lost work, and a file with a write lease cannot be copied.
+		said := r.err.String()
+		told := code == job.ExitInternal && strings.Contains(said, "both versions") && strings.Count(said, "mpirun:   ") == 2 && strings.Contains(said, "/writer has a lease")
+		if out := r.out.String(); !told || strings.Count(out, "fine") != 4 || strings.Contains(out, "lost") || strings.Contains(out, "not possible") {
 			t.Errorf("exit code %d: %s%s", code, out, r.err.String())
 		}
 	})

@@ -34,7 +34,7 @@ var cases = []guestCase{
 	{name: "fixtures", usr: true, install: installFixtures, cpus: []string{quickCPU}, minutes: "60"},
 	{name: "node-loss", usr: true, install: mpiPrograms, modules: "tun", cpus: []string{quickCPU}, minutes: "30"},
 	{
-		name: "soft-dirty", sources: []string{"../../pause/testdata/c/churn.c"}, install: testsOf("../../pause", "../restores"),
+		name: "churn", sources: []string{"../../pause/testdata/c/churn.c"}, install: testsOf("../../pause", "../restores"),
 		cpus: []string{quickCPU}, minutes: "25",
 	},
 	{name: "incremental", sources: []string{"testdata/sparse.c"}, install: clusterPrograms, minutes: "20"},

@@ -175,7 +175,7 @@ func showInode(t *testing.T, pod *sandbox.Sandbox, file string, number uint64) {
 	var change fileid.Change
 	change.Was.ID, change.Now.ID = fileid.ID{Dev: st.Dev, Ino: number}, fileid.ID{Dev: st.Dev, Ino: st.Ino}
 	steer := handlers.Client{Init: pod}
-	_, _, err = steer.Show(t.Context(), (*fileid.Table)(nil).After(&fileid.Restore{Files: []fileid.Change{change}}))
+	_, _, err = steer.Show(t.Context(), handlers.Tables{Files: (*fileid.Table)(nil).After(&fileid.Restore{Files: []fileid.Change{change}})})
 	formattest.Must(t, err, frozen.Prepare(t.Context()))
 	// Any plan of filters includes the new rules.
 	driver := undo.Driver{Witness: pod.Files}

@@ -309,8 +309,7 @@ func localNames(fn *ast.FuncDecl) map[string]bool {
 // the stack may move before the kernel uses the number, and go vet does not see that.
 func TestAddressesStayPointers(t *testing.T) {
 	ex := except(map[string]string{
-		"internal/kernel/fork_unsafe.go uintptr(unsafe.Pointer(p))":          "pinned",
-		"internal/kernel/probes_unsafe.go uintptr(unsafe.Pointer(&page[0]))": "memory from mmap",
+		"internal/kernel/fork_unsafe.go uintptr(unsafe.Pointer(p))": "pinned",
 	})
 	defer ex.check(t)
 	for _, f := range source(t) {

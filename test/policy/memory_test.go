@@ -43,10 +43,12 @@ func memoryWriters() map[string]string {
 		"ptrace.placeDetourCode":    "the same code, in padding if no page can be mapped",
 		"ptrace.writeRemainderCode": "the code that finishes a partial transfer",
 		"ptrace.writeStruct":        "stack frames for those two kinds of code",
-		"memory.clear":              "a token in lampause's page, which validates the soft-dirty bits",
 
 		// What the kernel would write for a system call.
 		"stat.writeStatus":         "the result of stat",
+		"times.reply":              "the result of a call that reads CPU time",
+		"times.addTimes":           "the resource usage that wait4 and waitid return",
+		"witness.hideEntries":      "the result of getdents64",
 		"ids.getgroups":            "the result of getgroups",
 		"ids.getACL":               "the result of getxattr",
 		"addresses.writeAddress":   "the address of a socket",

@@ -12,6 +12,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/lampause/lampause/image"
+	"github.com/lampause/lampause/internal/kernel"
 )
 
 // Commit names a release.
@@ -118,4 +121,13 @@ func run(ctx context.Context, dir string, argv ...string) (string, error) {
 		return "", fmt.Errorf("%s: %w: %s", strings.Join(argv, " "), err, out)
 	}
 	return strings.TrimSpace(string(out)), nil
+}
+
+// LackOfPages is in the finding with which a resumed job of such a release ends.
+const LackOfPages = "could leave out pages"
+
+// MayLackPages reports whether a job that resumes from an image which the release has written here ends with LackOfPages.
+func (c Commit) MayLackPages() bool {
+	old := image.Manifest{Version: 3, Host: image.Host{Kernel: kernel.Release()}}
+	return !slices.Contains(Since(Third), c) && old.MayLackPages()
 }

@@ -37,7 +37,7 @@ const (
 type churner struct {
 	*puppet
 	rnd   *rand.Rand
-	guest bool           // the kernel has swap and soft-dirty bits, and no other tracker
+	guest bool           // the kernel has swap, and no write protection
 	model []byte         // at the last checkpoint
 	count map[string]int // what has happened
 }
@@ -136,12 +136,7 @@ func (c *churner) commit() {
 	c.t.Helper()
 	c.change()
 	c.note("epochs")
-	dirty := func() bool { return c.pagesWith(kernel.EntrySoftDirty, churnCounter, churnCounter+image.PageSize) > 0 }
-	before := dirty()
 	c.checkpoint()
-	if c.guest && (!before || dirty()) {
-		c.t.Fatalf("epoch %d: soft-dirty bits are not in use: set before %v, afterwards %v", c.epoch, before, dirty())
-	}
 	old := c.model
 	c.model = c.readModel()
 	if size := c.compareImage(old); c.written.NewBytes < size/2 {
@@ -232,13 +227,13 @@ func (c *churner) live(epochs int) {
 }
 
 // TestChurnThroughRecoveries takes one program through incremental epochs, rollbacks, restarts and moves. The case
-// soft-dirty of the guests runs it at length, and so does LAM_TEST_LONG.
+// churn of the guests runs it at length, and so does LAM_TEST_LONG.
 func TestChurnThroughRecoveries(t *testing.T) {
 	tier.Engine(t)
 	churnThroughRecoveries(t, newChurner(t))
 }
 
-// TestMremapCallerThroughRecoveries does that without a userfaultfd: with soft-dirty bits, or with hashes if the kernel has none.
+// TestMremapCallerThroughRecoveries does that with sums in place of a userfaultfd.
 func TestMremapCallerThroughRecoveries(t *testing.T) {
 	tier.Engine(t)
 	churnThroughRecoveries(t, newChurner(t, "-DIMPORT_MREMAP"))
@@ -289,9 +284,13 @@ func churnThroughRecoveries(t *testing.T, c *churner) {
 }
 
 // TestChurnWhilePagesAreSent exchanges two mappings while a round reads them, and puts them back before the next.
-// mremap(2) moves whole page tables without a mark.
+// Both scans find the same sums.
 func TestChurnWhilePagesAreSent(t *testing.T) {
-	c := newChurner(t)
+	t.Run("protected", func(t *testing.T) { exchangeWhileSent(newChurner(t)) })
+	t.Run("by sums", func(t *testing.T) { exchangeWhileSent(newChurner(t, "-DIMPORT_MREMAP")) })
+}
+
+func exchangeWhileSent(c *churner) {
 	for _, before := range []string{"c", "yyyy"} {
 		c.run(before, 1)
 		for seed := range 2 {

@@ -22,7 +22,6 @@ func TestChangedBetweenRuns(t *testing.T) {
 	install(t, bin)
 	const program = "#!/bin/sh\nread x; echo old $x >>log; echo >$1/reached; until [ -e $1/open ]; do sleep 0.02; done\n"
 	for name, c := range map[string]struct{ change, named, remedy, flag, want string }{
-		"program":         {change: "sed -i s/old/new/ a/prog", named: "a/prog was changed", flag: "--keep-changed", want: "new 1\n"},
 		"standard input":  {change: "echo 2 >a/in", named: "a/in is not", remedy: "echo 1 >a/in; touch a/prog", want: "old 1\n"},
 		"renamed":         {change: "mv a b", named: "work/a\n", remedy: "mv b a", want: "old 1\n"},
 		"moved by a copy": {change: "cp -a a b; rm -r a", named: "work/a\n", remedy: "rm b/log", flag: "--start-afresh", want: "old 1\n"},
@@ -75,6 +74,7 @@ func TestChangedInDirectory(t *testing.T) {
 	for change, want := range map[string][]string{
 		"echo new | tee foreign sub/INCAR scratch >>results; cp same x; mv x same": nil,
 		"echo more >>INCAR; rm sub/optional; sed -i s/old/new/ fortran foreign":    {"INCAR", "sub/optional", "fortran"},
+		"echo >>prog": {"prog"},
 	} {
 		j := newGatedJob(t, "./prog", nil, os.O_TRUNC)
 		sh := func(script string) {

@@ -56,7 +56,7 @@ func (d *driver) finish(ctx context.Context, a machine.Finish) error {
 	if p, ok := d.program.(Scratcher); ok {
 		d.space.RecordResults(ctx, p.CreatedScratch)
 	}
-	d.keepReads(ctx)
+	d.keepFindings(ctx)
 	if err := errors.Join(d.program.Close(), d.streams.Drain()); err != nil { // nobody writes any more
 		return err
 	}

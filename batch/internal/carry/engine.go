@@ -58,8 +58,6 @@ type Around struct {
 	Printed string
 	// Exact says that the program has not run since the epoch of a restart.
 	Exact bool
-	// StartDir is the working directory as of the first run, for Engine.Start; nil unless files in it have changed.
-	StartDir *job.StartDir
 	// OnConflict and OldPrograms are as in Config.
 	OnConflict  job.OnConflict
 	OldPrograms []string

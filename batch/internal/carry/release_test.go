@@ -46,6 +46,7 @@ func resumeJobsOf(t *testing.T, commit release.Commit) {
 			t.Run(user+"/"+name, func(t *testing.T) {
 				j := newGatedJob(t, program, cred, c.output)
 				j.interrupt(old, c.signal)
+				j.lacksPages = commit.MayLackPages()
 				j.resume(now)
 			})
 		}
@@ -109,6 +110,8 @@ type gatedJob struct {
 
 	cmd    *exec.Cmd // the latest run
 	stderr strings.Builder
+
+	lacksPages bool // as release.Commit.MayLackPages
 }
 
 func newGatedJob(t *testing.T, program string, user *syscall.Credential, output int) *gatedJob {
@@ -220,8 +223,11 @@ func (j *gatedJob) programRuns() bool {
 func (j *gatedJob) resume(lam string) {
 	t := j.t
 	t.Helper()
-	formattest.Must(t, <-j.start(lam, "batch"))
+	err := <-j.start(lam, "batch")
 	said := j.stderr.String()
+	if (err != nil) != j.lacksPages || j.lacksPages && !progtest.HasOnlyFinding(said, release.LackOfPages) {
+		t.Fatalf("%v\n%s", err, said)
+	}
 	if progtest.WantSettled(t, said); !strings.Contains(said, "run 2, on") || !strings.Contains(said, "goes on from checkpoint") {
 		t.Errorf("not resumed as the second run:\n%s", said)
 	}

@@ -136,7 +136,7 @@ func (s *saver) save(ctx context.Context, last bool) saved {
 		RepeatsStderr: func() { m.RepeatsStderr = true },
 		Written: func(e job.Epoch, bytes int64) error {
 			m.Bytes, m.InputFile = bytes, s.streams.IdentifyInput(ctx)
-			s.keepReads(ctx)
+			s.keepFindings(ctx)
 			s.streams.Extend(&m, e)
 			if err := s.streams.Keep(ctx, &m); err != nil {
 				return err

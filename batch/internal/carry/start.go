@@ -8,7 +8,6 @@ import (
 
 	"github.com/lampause/lampause/batch/internal/host"
 	"github.com/lampause/lampause/batch/internal/workspace"
-	"github.com/lampause/lampause/engine/startfiles"
 	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/job"
@@ -86,7 +85,6 @@ func (c *starter) startNew(ctx context.Context, afresh bool) error {
 		c.space.WarnOfLocalDir()
 		err = host.Empty(c.images.Path()) // it is bound to an earlier job, which left no complete image
 	} else {
-		c.report(job.Notes(job.NoteInfo, startfiles.GroupWarning(ctx, c.Program.Dir)))
 		if err = c.space.MakeTemp(); err == nil {
 			err = errors.Join(c.applyView(), c.packStart())
 		}
@@ -99,9 +97,6 @@ func (c *starter) startNew(ctx context.Context, afresh bool) error {
 		c.configureSteps(ctx)
 		around := c.around(ctx)
 		around.Policy, around.Covered, around.PIDs, around.Preflight = policy, c.keepStart, choosePIDs(&c.step.Record, c.Program.Env, c.Afresh), c.Preflight
-		if d := c.step.Record.StartDir; d != nil && len(d.Changed) > 0 {
-			around.StartDir = d
-		}
 		c.program, err = c.Engine.Start(ctx, c.Launch.Of(c.Program, c.step.Number), around)
 	}
 	if err != nil {

@@ -87,11 +87,12 @@ func launchersAreAsInPlainScript(t *testing.T, c *slurmtest.Cluster) {
 		"eval \"$(lam protect)\"\nOPEN='mpirun --spares 1' HYDRA=mpirun SRUN='lam srun --lam-quiet'", commands)
 }
 
-// resumesTasksOfRelease: a release has run two tasks to their end, and stored an MPI program.
+// resumesTasksOfRelease: a release has run two tasks to their end, and stored an MPI program. Its image names an
+// old kernel, or the job would end with release.LackOfPages.
 func resumesTasksOfRelease(t *testing.T, c *slurmtest.Cluster) {
 	old, err := os.ReadFile(filepath.Join(release.Second.Programs(t), "lam"))
 	formattest.Must(t, err, os.WriteFile(filepath.Join(c.Dir, "lam"), old, 0o755))
-	resumed(t, c, c.Submit("#!/bin/bash\n! grep -qs waiting ranks || touch reached\n"+shortRuns+`lam=../lam; [ ! -e ../open ] || lam=$PWD/../../lam
+	resumed(t, c, c.Submit("#!/bin/bash\n! grep -qs waiting ranks || touch reached\n"+shortRuns+`lam="setarch --uname-2.6 ../lam"; [ ! -e ../open ] || lam=$PWD/../../lam
 $lam srun mktemp task.XXXXXX >/dev/null
 $lam srun ranks.mpich await ../open >../ranks
 ls task.* | wc -l; grep -o " is.*" ../ranks | sort

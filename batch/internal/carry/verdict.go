@@ -14,8 +14,6 @@ func (c *carrier) report(notes []job.Note) {
 	r, findings := &c.step.Record, job.Findings(job.FilesUndo, notes)
 	for _, n := range notes {
 		switch {
-		case n.Kind == job.NoteStartTime: // also when quiet
-			c.Say(n.Text)
 		case !slices.Contains(findings, n):
 			c.tell("%s", n.Text)
 		case !slices.Contains(r.Findings, n):

@@ -52,8 +52,6 @@ type Record struct {
 	Updated map[int]*InputFile `json:"updated,omitempty"` // inherited files that are open for update, when its last run began
 
 	StartLogs  map[int]LogMark `json:"start_logs,omitempty"`  // its logs when it last started from the beginning
-	StartFiles []job.StartFile `json:"start_files,omitempty"` // its code and inputs when it started
-	StartDir   *job.StartDir   `json:"start_dir,omitempty"`   // its working directory then
 	StartInput *InputFile      `json:"start_input,omitempty"` // and its standard input
 	DirID      string          `json:"dir_id,omitempty"`      // identifies Program.Dir under any name
 	Stored     string          `json:"stored,omitempty"`      // where this record was in the last run

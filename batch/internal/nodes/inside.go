@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -20,7 +19,7 @@ import (
 
 // describe adds to a job what mpirun has no options for.
 func (n *Engine) describe(ctx context.Context, s *job.Spec, a carry.Around) (err error) {
-	s.StartDir, s.BatchJob = a.StartDir, n.Allocation.ID()
+	s.BatchJob = n.Allocation.ID()
 	if n.Pods == nil {
 		return nil
 	}
@@ -39,9 +38,10 @@ func (n *Engine) describe(ctx context.Context, s *job.Spec, a carry.Around) (err
 			s.Script.Servers = n.Extras.Servers(ctx)
 		}
 		s.Name, s.Script.Masked = "script", mask.Choose(a.Ledger, slices.Concat(s.FilesDirs, a.Dirs))
-		for _, f := range a.Stdio[1:] {
+		s.Script.Outputs = make([]string, 2)
+		for i, f := range a.Stdio[1:] {
 			if path := PathOf(f); regular(path) {
-				s.Script.Outputs = append(s.Script.Outputs, filepath.Base(path))
+				s.Script.Outputs[i] = path
 			}
 		}
 		for _, c := range a.Covers {

@@ -44,12 +44,13 @@ func TestImagesOfTheReleaseBefore(t *testing.T) {
 			if len(its) != counts[commit] {
 				t.Fatalf("%s has %d of the fixtures, want %d", sources, len(its), counts[commit])
 			}
-			resumeImagesOf(t, filepath.Join(commit.Programs(t), "lam"), sources, its)
+			resumeImagesOf(t, commit, sources, its)
 		})
 	}
 }
 
-func resumeImagesOf(t *testing.T, before, sources string, its []fixture) {
+func resumeImagesOf(t *testing.T, commit release.Commit, sources string, its []fixture) {
+	before := filepath.Join(commit.Programs(t), "lam")
 	eachOf(t, before, sources, its, func(t *testing.T, w *world, f fixture, argv []string, want string) {
 		w.exe, w.file = before, true
 		l := w.start(append([]string{"run"}, argv...)...)
@@ -67,7 +68,11 @@ func resumeImagesOf(t *testing.T, before, sources string, its []fixture) {
 		l.wantEnd(-1)
 		l = w.start(append([]string{"restart"}, append(f.policy(), "ckpt")...)...)
 		w.open()
-		l.wantEnd(f.exit)
+		if w.finding = release.LackOfPages; f.exit != 0 || !commit.MayLackPages() {
+			l.wantEnd(f.exit)
+		} else if code := l.end(); !w.isExpected(code, l.errs.String()) {
+			t.Errorf("exit code %d: %s", code, l.errs.String())
+		}
 		if got := w.text(); got != want {
 			t.Errorf("output differs:\n%s\nwant:\n%s", got, want)
 		}

@@ -99,12 +99,12 @@ func TestFilesStay(t *testing.T) {
 	other := w.start("restart", "ckpt")
 	w.open()
 	l.wantEnd(0)
-	other.wantEnd(0)
+	other.wantEnd(70)
 	if s := other.errs.String(); !strings.Contains(s, "only lengths were put back: the program that the image was made of still runs") {
 		t.Errorf("while it runs: %q", s)
 	}
 	last := w.start("restart", "ckpt")
-	last.wantEnd(0)
+	last.wantEnd(70)
 	if s := last.errs.String(); !strings.Contains(s, "only lengths were put back: there is no journal") {
 		t.Errorf("after its end: %q", s)
 	}

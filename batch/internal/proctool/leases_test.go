@@ -20,8 +20,9 @@ func TestLeaseMissesChange(t *testing.T) {
 	w.write("stays", []byte("news"))
 	l = w.start("restart", "ckpt")
 	w.order("keep")
-	l.wantEnd(0)
-	if said := l.errs.String() + w.text(); !strings.Contains(said, "/stays changed since") || strings.Count(said, "has a lease on it") != 1 ||
+	l.wantEnd(70)
+	_, findings, _ := strings.Cut(l.errs.String(), "check:\n")
+	if said := findings + w.text(); !strings.Contains(said, "/stays changed since") || strings.Count(said, "has a lease on it") != 1 ||
 		!strings.Contains(said, "/writer has a lease (F_SETLEASE) that a copy would break") {
 		t.Errorf("%q", said)
 	}

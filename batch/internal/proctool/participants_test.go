@@ -195,13 +195,11 @@ func TestClosedDescriptor(t *testing.T) {
 	l.wantEnd(128 + int(unix.SIGKILL))
 	l = w.start("restart", "ckpt")
 	w.until("step 4 ")
-	var r Rollback
-	w.lam(&r, "rollback", "--pid", pidArg(l), "ckpt")
-	if len(r.Notes) != 1 || !strings.Contains(r.Notes[0], why) {
-		t.Errorf("notes of the rollback: %q", r.Notes)
+	if out, code := w.tryLam("rollback", "--pid", pidArg(l), "ckpt"); code != 70 || !strings.Contains(out, why) {
+		t.Errorf("the rollback ends with %d: %s", code, out)
 	}
 	w.open()
-	l.wantEnd(0)
+	l.wantEnd(70)
 	if !strings.Contains(l.errs.String(), why) {
 		t.Errorf("the restart says %q", l.errs.String())
 	}

@@ -40,6 +40,8 @@ type world struct {
 
 	under []string // command that runs lam
 	exe   string   // another lam than this one
+
+	finding string // see isExpected
 }
 
 // program is the lam of the world.

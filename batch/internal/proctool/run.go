@@ -8,7 +8,6 @@ import (
 	"github.com/lampause/lampause/batch/internal/solo"
 	"github.com/lampause/lampause/cli/cmdline"
 	"github.com/lampause/lampause/cli/cmdline/fileflags"
-	"github.com/lampause/lampause/engine/startfiles"
 	"github.com/lampause/lampause/journal"
 )
 
@@ -34,9 +33,6 @@ func newRun() *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if text := startfiles.GroupWarning(cmd.Context(), "./"); text != "" {
-				cmd.PrintErrln("lam:", text)
-			}
 			return solo.Run(context.WithoutCancel(cmd.Context()), args, pidFile, scope)
 		},
 	}

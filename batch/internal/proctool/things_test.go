@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lampause/lampause/job"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/test/progtest"
@@ -51,10 +53,15 @@ func ways() map[string]way {
 // proc runs a command of lam proc to its end.
 func (w *world) proc(args ...string) error {
 	w.t.Helper()
-	if out, code := w.tryLam(args...); code != 0 {
+	if out, code := w.tryLam(args...); code != 0 && !w.isExpected(code, out) {
 		return fmt.Errorf("lam proc %s: exit code %d: %s", args[0], code, out)
 	}
 	return nil
+}
+
+// isExpected reports whether a command has ended with the finding that the world's fixture has to give, and no other.
+func (w *world) isExpected(code int, said string) bool {
+	return code == job.ExitInternal && w.finding != "" && progtest.HasOnlyFinding(said, w.finding)
 }
 
 // order tells the program to change its things or to check them.
@@ -70,16 +77,25 @@ func (w *world) order(what string) {
 func things(t *testing.T, name string, disturb way, args ...string) (map[string]string, error) {
 	w := newWorld(t)
 	w.file = true // so that a rollback takes the output back, too
-	l := w.start(append([]string{"run", build(t, name)}, args...)...)
+	w.finding = map[string]string{
+		"raw": "IPV6_PKTINFO is not kept", "filters": "CPU times and start times have begun anew",
+		"leases": "that a copy would break", "owners": "/stat was open at the checkpoint",
+	}[name]
+	l := w.start(append([]string{"run", "--files-exempt", "go", build(t, name)}, args...)...)
 	w.until("step 1 ")
 	l, err := disturb(w, l)
 	if err != nil || l == nil {
 		return nil, err
 	}
 	w.order("keep")
-	l.wantEnd(0)
+	if code := l.end(); !w.isExpected(code, l.errs.String()) {
+		l.wantEnd(0)
+	}
 	said := map[string]string{}
 	for line := range strings.Lines(l.errs.String() + w.text()) {
+		if w.finding != "" && (strings.Contains(line, w.finding) || strings.Contains(line, "undisturbed run; check")) {
+			continue
+		}
 		if thing, what, ok := strings.Cut(strings.TrimSpace(line), ": "); ok && (said[thing] == "" || what == "lost") {
 			said[thing] = what
 		}
@@ -309,7 +325,7 @@ func TestRawPktinfoIsNamed(t *testing.T) {
 			l, err := ways()["restart"](w, l)
 			if err == nil {
 				w.order("keep")
-				if l.wantEnd(0); !strings.Contains(l.errs.String(), note) {
+				if l.wantEnd(job.ExitInternal); !strings.Contains(l.errs.String(), note) {
 					err = errors.New(l.errs.String())
 				}
 			}
@@ -317,7 +333,7 @@ func TestRawPktinfoIsNamed(t *testing.T) {
 		},
 		"rollback": func(w *world, l *life) (*life, error) {
 			err := w.proc("checkpoint", "--pid", pidArg(l), "--out", "ckpt")
-			if out, code := w.tryLam("rollback", "--pid", pidArg(l), "ckpt"); code != 0 || !strings.Contains(out, note) {
+			if out, code := w.tryLam("rollback", "--pid", pidArg(l), "ckpt"); code != job.ExitInternal || !strings.Contains(out, note) {
 				err = errors.Join(err, errors.New(out))
 			}
 			return l, err

@@ -117,9 +117,11 @@ func TestVerdictWithoutJournal(t *testing.T) {
 			}
 			l.end()
 			pass("last")
-			w.start("restart", "ckpt").wantEnd(c.status)
-			if got, _ := os.ReadFile(w.dir + "/count"); (string(got) == "11\n") != (c.status == 0) {
-				t.Errorf("counted to %s", got)
+			l = w.start("restart", "ckpt")
+			l.wantEnd(job.ExitInternal) // without interception, CPU times cannot continue
+			_, findings, _ := strings.Cut(l.errs.String(), "check:\n")
+			if got, _ := os.ReadFile(w.dir + "/count"); (string(got) == "11\n") != (c.status == 0) || strings.Contains(findings, "files in") != (c.status != 0) {
+				t.Errorf("counted to %s, and found %s", got, findings)
 			}
 		})
 	}

@@ -2,7 +2,6 @@ package script_test
 
 import (
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -25,16 +24,17 @@ func TestWithoutJournal(t *testing.T) {
 const untraced = "#!/bin/bash\ntrap : USR1; exec 3<>data; echo 1 >&3; grep TracerPid /proc/$$/status\n" + waiting +
 	"echo 2 >&3; cat data; grep TracerPid /proc/$$/status\n"
 
-// wantUntraced checks the output of untraced, which must have no tracer in that many runs. Its trap gets it one
-// wherever calls are intercepted for another reason than the journal, as for the addresses of several nodes.
-func (s site) wantUntraced(runs int) {
+// wantUntraced checks the output of untraced, which must have no tracer in its first run. Its trap gets it one
+// wherever calls are intercepted for another reason than the journal, as for the addresses of several nodes or the
+// times of a restarted program.
+func (s site) wantUntraced() {
 	s.t.Helper()
 	tracers := regexp.MustCompile(`TracerPid:\t\d+\n`).FindAllString(s.raw("out"), -1)
 	if len(tracers) != 2 {
 		s.t.Fatalf("out: %s", s.raw("out"))
 	}
 	if len(s.Nodes) <= 1 {
-		copy(tracers, slices.Repeat([]string{"TracerPid:\t0\n"}, runs))
+		tracers[0] = "TracerPid:\t0\n"
 	}
 	s.want("out", tracers[0]+"before\nafter\n1\n2\n"+tracers[1])
 }
@@ -46,7 +46,7 @@ func stopsInOrder(s site) {
 		s.t.Errorf("a journal: %s", left)
 	}
 	s.resumes(s.resume(id))
-	s.wantUntraced(2)
+	s.wantUntraced()
 }
 
 func srunWithoutJournal(s site) {
@@ -58,7 +58,7 @@ func srunWithoutJournal(s site) {
 	s.Until(id, limit, "resumed", func(map[string]string) bool { return strings.Contains(s.raw("out"), "from checkpoint") })
 	s.release()
 	s.Await(id, limit, "COMPLETED")
-	s.wantUntraced(1) // the links that protect results between runs have stat(2) intercepted
+	s.wantUntraced()
 }
 
 func failsWithoutJournal(s site) {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -35,6 +36,8 @@ import (
 
 // carried is a program that runs under lam, with the session that takes all its checkpoints.
 type carried struct {
+	failed atomic.Pointer[[]job.Note] // the first callback that has failed
+
 	ns         *sandbox.Sandbox
 	inner, pid int
 	session    *engine.Session
@@ -43,7 +46,6 @@ type carried struct {
 	scratch    *scratch.Tracker
 	temp       string    // belongs to the images
 	newest     job.Epoch // that a run may resume from
-	changed    []string  // as in job.StartDir
 	durable    []string  // as in pause.Config
 	polled     job.PolledLimit
 	preflight  bool      // as in carry.Around
@@ -69,11 +71,7 @@ func (en Engine) Start(ctx context.Context, p job.Program, a carry.Around) (_ ca
 	if err != nil {
 		return nil, err
 	}
-	var changed []string
-	if a.StartDir != nil {
-		changed = a.StartDir.Changed
-	}
-	files, none, err := watch(ctx, n, a.Files, &a.Scratch, changed...) // the first checkpoint says if there is no witness
+	files, none, err := watch(ctx, n, a.Files, &a.Scratch, a.Step) // the first checkpoint says if there is no witness
 	if err == nil && (none == nil || a.Policy != job.FilesUndo) && a.Covered != nil {
 		err = a.Covered(ctx, a.Policy, a.Files)
 	}
@@ -86,7 +84,7 @@ func (en Engine) Start(ctx context.Context, p job.Program, a carry.Around) (_ ca
 			err = errors.Join(err, requests.Close())
 		}
 	}()
-	started, err := startProgram(ctx, n, pid1.Spec{PID: pids.Base, Path: path, Argv: p.Argv, Env: programEnv(rankenv.WithTemp(p.Env, a.Temp), heard), Dir: p.Dir}, a.Inherited, a.Stdio[:]...)
+	started, err := startProgram(ctx, n, pid1.Spec{PID: pids.Base, Path: path, Argv: p.Argv, Env: programEnv(ctx, rankenv.WithTemp(p.Env, a.Temp), heard), Dir: p.Dir}, a.Inherited, a.Stdio[:]...)
 	if err != nil {
 		return nil, errors.Join(notFound(p.Argv[0], err), n.Close())
 	}
@@ -97,7 +95,7 @@ func (en Engine) Start(ctx context.Context, p job.Program, a carry.Around) (_ ca
 	if err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
-	c.requests, c.changed = requests, changed
+	c.requests = requests
 	return c, nil
 }
 
@@ -163,17 +161,16 @@ func (en Engine) Restart(ctx context.Context, images *image.JobDir, e job.Epoch,
 		stay = append(stay, job.Note{Kind: job.NoteInfo, Text: err.Error()})
 	}
 	var changed []job.Note
-	var failed []string
 	if _, err = c.scratch.Adopt(ctx, procfs.Root(n.PID()), img, true); err == nil {
 		changed, err = c.session.Restore(ctx, built, img.Manifest())
 	}
 	if err == nil {
-		failed, err = Release(ctx, c.session)
+		_, err = Release(ctx, c.session)
 	}
 	if err != nil {
 		return nil, nil, errors.Join(err, built.Close(), c.close())
 	}
-	return c, slices.Concat(notes, stay, changed, job.Notes(job.NoteCallback, failed...)), nil
+	return c, slices.Concat(notes, stay, changed, c.ListFindings(ctx)), nil
 }
 
 // besideJournal returns the policy for the files that no journal restores.
@@ -186,7 +183,7 @@ func besideJournal(p job.FilePolicy) job.FilePolicy {
 
 // rollBackFiles starts the witness in n, and restores the files to their state at an epoch.
 func rollBackFiles(ctx context.Context, n *sandbox.Sandbox, e job.Epoch, a carry.Around) (*undo.Driver, []job.Note, error) {
-	files, _, err := watch(ctx, n, a.Files, &a.Scratch)
+	files, _, err := watch(ctx, n, a.Files, &a.Scratch, a.Step)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -223,7 +220,7 @@ func (en Engine) newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scr
 		return nil, err
 	}
 	own := []string{a.Temp}
-	cfg, err := configure(kernel.New(nil), pid, besideJournal(a.Policy), own, append(given, inherited...), 0)
+	cfg, err := configure(kernel.New(nil), pid, besideJournal(a.Policy), own, append(given, inherited...), 0, func(found []job.Note) { c.failed.CompareAndSwap(nil, &found) })
 	if err != nil {
 		return nil, err
 	}
@@ -231,7 +228,7 @@ func (en Engine) newCarried(n *sandbox.Sandbox, files *undo.Driver, tracker *scr
 	p := &cfg.Pod
 	p.Root, p.Temporary, p.Durable, p.Scratch = cmp.Or(files.Root, p.Root), append(p.Temporary, localParents(files.Root, own)...), a.Dirs, tracker
 	p.Backing, p.Polled, p.ImagesInMemory, p.Alone = en.Backing, a.Polled, filesys.KindAt(a.Step).InMemory(), true
-	p.Streams, p.Identities, p.PIDs = p.Streams.Resetting(), identities.Table, n.PIDs
+	p.Streams, p.Identities, p.Times, p.PIDs = p.Streams.Resetting(), identities.Table, identities.Times, n.PIDs
 	cfg.Unattended, cfg.Init, cfg.Files, cfg.Journal, cfg.Identities = true, n.PID, files.Files, files, identities.Restore
 	cfg.Handlers.Init = n
 	c.session = engine.New(cfg)
@@ -251,9 +248,13 @@ func (c *carried) Wait(ctx context.Context) (unix.WaitStatus, error) {
 	return status, awaitReaders(c.ns.PID(), func(d time.Duration) bool { return wait.Sleep(ctx, d) })
 }
 
-// ChangedReads implements carry.Watcher.
-func (c *carried) ChangedReads(ctx context.Context) []job.Note {
-	return undo.ChangedReads(ctx, c.files.Witness, c.changed)
+// ListFindings implements carry.Watcher.
+func (c *carried) ListFindings(ctx context.Context) []job.Note {
+	found := undo.ListFindings(ctx, c.files.Witness)
+	if failed := c.failed.Load(); failed != nil {
+		found = append(found, *failed...)
+	}
+	return found
 }
 
 // WatchLosses implements carry.LossWatcher.

@@ -11,8 +11,6 @@ import (
 	"os"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/engine/sandbox"
 	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/image"
@@ -100,7 +98,7 @@ func (c *covered) start(ctx context.Context, root int) (n *sandbox.Sandbox, none
 		return nil, nil, errors.Join(err, n.Close())
 	}
 	c.served = append(c.served, listener)
-	files, none, err := watch(ctx, n, c.Files, nil)
+	files, none, err := watch(ctx, n, c.Files, nil, "")
 	switch {
 	case err != nil:
 		return nil, nil, errors.Join(err, n.Close())
@@ -121,14 +119,15 @@ func (c *covered) unseen(none error) (note string) {
 	return errors.Join(none, journal.Remove(c.Files)).Error()
 }
 
-// ended turns the end of the program into our exit code.
-func (c *covered) ended(ws unix.WaitStatus, err error) error {
+// await attends the program in n, and turns its end into our exit code. The arguments are those of attend.
+func (c *covered) await(ctx context.Context, n *sandbox.Sandbox, inner, outer int, signals <-chan os.Signal) error {
+	ws, err := attend(ctx, n, inner, outer, signals)
 	c.ran, c.final = true, err == nil && !ws.Signaled()
 	if err != nil {
 		return err
 	}
 	findings, err := c.Log.read()
-	return cmp.Or(verdict(ExitCode(ws), findings), err)
+	return cmp.Or(verdict(ExitCode(ws), append(findings, undo.ListFindings(ctx, n.Files)...)), err)
 }
 
 // end removes the journals if the files are final or no image can need them, and else records the stop.

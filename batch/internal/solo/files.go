@@ -30,18 +30,18 @@ import (
 // without a witness; none then says why. scope is nil for lam proc, whose checkpoints other commands take.
 //
 // Expected errors: statefile.ErrNewer; pid1.ErrGone; ctx's.
-func watch(ctx context.Context, n *sandbox.Sandbox, files journal.Config, scope *scratchdir.Scope, watched ...string) (d *undo.Driver, none, err error) {
+func watch(ctx context.Context, n *sandbox.Sandbox, files journal.Config, scope *scratchdir.Scope, images string) (d *undo.Driver, none, err error) {
 	ctx, cancel := progress.WithTimeout(ctx, filesLimit)
 	defer cancel()
-	d = &undo.Driver{Files: files, Witness: n.Files}
-	open := undo.WithScratch(n.Files, scope)
+	d = &undo.Driver{Files: files, Witness: n.Files, IsTransient: scratchdir.MatchTransient(os.Environ())}
+	open := undo.WithScratch(undo.WithImages(n.Files, images), scope)
 	if scope == nil {
 		open = undo.ForDetached(n.Files)
 	}
-	if err = undo.Open(ctx, open, files, false, watched...); errors.Is(err, witness.ErrNone) && !errors.Is(err, pid1.ErrGone) {
+	if err = undo.Open(ctx, open, files, false); errors.Is(err, witness.ErrNone) && !errors.Is(err, pid1.ErrGone) {
 		d.Witness, none, err = undo.Absent(err), err, nil
 		if rankenv.StoresUndumpable(os.Environ()) {
-			err = handlers.Client{Init: n}.Intercept(ctx, nil)
+			err = handlers.Client{Init: n}.Intercept(ctx, handlers.Tables{})
 		}
 		return d, none, err
 	}
@@ -134,6 +134,9 @@ func (f *procFiles) Begin(ctx context.Context, e, _ job.Epoch, writers []witness
 	c := covered{Files: f.Files, Why: f.program.Why, Own: f.own}
 	if c.Findings, err = f.program.Log.read(); err != nil {
 		return stay, err
+	}
+	if f.asker != nil {
+		c.Findings = append(c.Findings, undo.ListFindings(ctx, sandbox.Orders(f.asker))...)
 	}
 	if f.policy == job.FilesUndo && len(c.Files.Dirs) > 0 {
 		c.Epoch, stay, err = f.BeginFor(ctx, imagePath(f.images, e), writers)

@@ -57,7 +57,7 @@ func nextSandbox(ctx context.Context, a *carry.Around) (n *sandbox.Sandbox, note
 	}
 	n, err = namespaceWith(ctx, a.Moved, spec)
 	if moved && errors.Is(err, unix.ENOSPC) { // user.max_uts_namespaces
-		notes = append(notes, job.Notef(job.NoteInfo, "the program cannot keep the host name %s: this node allows no UTS namespace (lam doctor tells more)", o.Hostname))
+		notes = append(notes, job.Notef(job.NoteState, "the program cannot keep the host name %s: this node allows no UTS namespace (lam doctor tells more)", o.Hostname))
 		o.Hostname = ""
 		n, err = namespaceWith(ctx, a.Moved, spec)
 	}

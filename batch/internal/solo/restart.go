@@ -115,7 +115,7 @@ func RunAgain(ctx context.Context, arg string, o *RestartOptions, started func(*
 	if err := errors.Join(writePID(o.PIDFile, r.PID), started(r), way.Close()); err != nil {
 		return err
 	}
-	return c.ended(attend(ctx, n, root, r.PID, signals))
+	return c.await(ctx, n, root, r.PID, signals)
 }
 
 // adopt returns the session of the processes that were built from m in n, which are still frozen.

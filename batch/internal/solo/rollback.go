@@ -103,7 +103,9 @@ func RollBack(ctx context.Context, pid int, arg string, files FileOptions, extra
 		return nil, errors.Join(fmt.Errorf("process %d is lost; restart it from the image: %w", pid, err), killTree(pid))
 	}
 	took := msSince(begin)
-	return &Rollback{PID: pid, Epoch: epoch, RollbackMS: took, RestoredBytes: r.Bytes, Notes: slices.Concat(job.Texts(way.notes), s.Callbacks().Await(ctx)), findings: findings}, nil
+	failed := s.Callbacks().Await(ctx)
+	findings = append(findings, job.Notes(job.NoteCallback, failed...)...)
+	return &Rollback{PID: pid, Epoch: epoch, RollbackMS: took, RestoredBytes: r.Bytes, Notes: slices.Concat(job.Texts(way.notes), failed), findings: findings}, nil
 }
 
 // filesLimit is opLimit for the start of the witness, and for a rollback that copies the contents of files.

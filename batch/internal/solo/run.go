@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lampause/lampause/mpi/companion"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/batch/internal/workspace"
@@ -32,8 +34,16 @@ import (
 )
 
 // programEnv returns the environment of a program that inherits env. requests is as for wishes.Environ.
-func programEnv(env []string, requests string) []string {
-	return wishes.Environ(rankenv.Make(env, rankenv.Target{}), requests)
+func programEnv(ctx context.Context, env []string, requests string) []string {
+	var t rankenv.Target
+	if _, err := companion.Find(companion.OpenMPIHook); err != nil { // as after go install
+		if dir, err := companion.CacheOpenMPIHook(ctx); err == nil {
+			t.Components = dir
+		} else {
+			t.Uncorrected = true
+		}
+	}
+	return wishes.Environ(rankenv.Make(env, t), requests)
 }
 
 // Run runs a program in private namespaces, and supervises it until it ends. scope is as in FileOptions,
@@ -64,7 +74,7 @@ func Run(ctx context.Context, argv []string, pidFile string, scope journal.Confi
 	if none != nil {
 		_, _ = fmt.Fprintln(os.Stderr, "lam:", c.unseen(none)) // nowhere to report it
 	}
-	p, err := startProgram(ctx, n, pid1.Spec{PID: pid, Path: path, Argv: argv, Env: programEnv(os.Environ(), ""), Dir: dir}, meantFor(argv), os.Stdin, os.Stdout, os.Stderr)
+	p, err := startProgram(ctx, n, pid1.Spec{PID: pid, Path: path, Argv: argv, Env: programEnv(ctx, os.Environ(), ""), Dir: dir}, meantFor(argv), os.Stdin, os.Stdout, os.Stderr)
 	if err != nil {
 		return notFound(argv[0], err)
 	}
@@ -73,7 +83,7 @@ func Run(ctx context.Context, argv []string, pidFile string, scope journal.Confi
 	if err := errors.Join(signalAll([]int{p.Outer}, unix.SIGCONT), writePID(pidFile, p.Outer)); err != nil {
 		return err
 	}
-	return c.ended(attend(ctx, n, p.Inner, p.Outer, signals))
+	return c.await(ctx, n, p.Inner, p.Outer, signals)
 }
 
 // startProgram starts the program, stopped, with its standard streams and the descriptors above 2 in inherited.

@@ -22,8 +22,8 @@ import (
 )
 
 // configure returns what the sessions of `lam proc` and of batch jobs have in common, for process pid and what belongs
-// to it. own is as in pause.Config, and given are files that come from outside.
-func configure(sys *kernel.Sys, pid int, files job.FilePolicy, own []string, given []pause.External, patience time.Duration) (engine.Config, error) {
+// to it. own is as in pause.Config, and given are files that come from outside. found gets a callback that has failed.
+func configure(sys *kernel.Sys, pid int, files job.FilePolicy, own []string, given []pause.External, patience time.Duration, found func([]job.Note)) (engine.Config, error) {
 	dirs, err := temporary(pid)
 	if err == nil {
 		err = checkAccess(pid)
@@ -37,7 +37,10 @@ func configure(sys *kernel.Sys, pid int, files job.FilePolicy, own []string, giv
 		Ranks: func() ([]pause.Rank, []pause.External, error) {
 			return []pause.Rank{{Rank: 0, PID: pid}}, given, checkAccess(pid)
 		},
-		Callbacks: callbacks.New(callbacks.Config{Processes: func() (map[int]string, error) { return nameProcesses(pid) }, Patience: patience, Log: logTo()}),
+		Callbacks: callbacks.New(callbacks.Config{
+			Processes: func() (map[int]string, error) { return nameProcesses(pid) }, Patience: patience, Log: logTo(),
+			Failed: func(text string) { found(job.Notes(job.NoteCallback, text)) },
+		}),
 	}, err
 }
 
@@ -73,11 +76,16 @@ func NewSession(sys *kernel.Sys, pid int, files job.FilePolicy, extra Outsiders)
 // newSession returns the session of one command of `lam proc`.
 func (f *procFiles) newSession(sys *kernel.Sys, pid int, extra Outsiders, own []string, patience time.Duration) (*engine.Session, error) {
 	given, unknown := extra.of(pid)
-	cfg, err := configure(sys, pid, f.policy, own, given, patience)
+	cfg, err := configure(sys, pid, f.policy, own, given, patience, func(found []job.Note) {
+		if err := f.program.Log.add(found); err != nil {
+			warn("the exit status will not show that a callback has failed: " + err.Error())
+		}
+	})
 	if err = cmp.Or(err, unknown); err != nil {
 		return nil, err
 	}
-	cfg.Pod.Guard, cfg.Pod.Undone, cfg.Pod.Undo, cfg.Pod.Identities = f.Guard, f.Undone, f.rollBack, f.program.Table.load
+	cfg.Pod.Guard, cfg.Pod.Undone, cfg.Pod.Undo = f.Guard, f.Undone, f.rollBack
+	cfg.Pod.Identities, cfg.Pod.Times = f.program.Table.loadFiles, f.program.Table.loadTimes
 	cfg.Init, cfg.Files, cfg.Journal, cfg.Identities = func() int { return f.init }, f.Files, f, f.restoreIdentities
 	cfg.Handlers.Init = f.asker
 	return engine.New(cfg), nil

@@ -49,7 +49,7 @@ func TestNotUndone(t *testing.T) {
 				}
 				defer func() { _ = n.Close() }()
 				var none error
-				if d, none, err = watch(t.Context(), n, files, nil); none != nil || err != nil {
+				if d, none, err = watch(t.Context(), n, files, nil, ""); none != nil || err != nil {
 					t.Fatal(none, err)
 				}
 			}

@@ -26,7 +26,7 @@ func (p *Plan) exported() map[string]string {
 	all := len(items) == 0 || slices.ContainsFunc(items, func(item string) bool { return strings.EqualFold(item, "ALL") })
 	if !all {
 		// What lampause has set keeps the tasks fit for checkpoints.
-		ours := variables(rankenv.Make(nil, rankenv.Target{}))
+		ours := variables(rankenv.Make(nil, rankenv.Target{Components: "/", Uncorrected: true}))
 		maps.Copy(ours, variables(rankenv.Make(nil, rankenv.Target{Pod: true, Launcher: &rankenv.Launcher{}, Temp: rankenv.PodTemp})))
 		delete(ours, "PATH")
 		if env[rankenv.FabricVariable] != "" { // the provider takes part in checkpoints

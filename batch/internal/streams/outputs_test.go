@@ -170,7 +170,7 @@ func TestAppendedOutputIsAFinding(t *testing.T) {
 // After most recoveries a launcher's complaints are all that is outstanding, so this is no finding.
 func TestReplayOfStandardErrorIsReported(t *testing.T) {
 	notes := new(Streams).duplicates(&ledger.Mark{RepeatsStderr: true}, true)
-	if len(notes) != 1 || job.Verdict(0, job.FilesUndo, notes) != 0 {
+	if len(notes) != 1 || job.Verdict(0, job.FilesUndo, notes) != job.ExitInternal {
 		t.Errorf("%v", notes)
 	}
 }

@@ -18,7 +18,7 @@ func (t *Streams) duplicates(m *ledger.Mark, exact bool) (notes []job.Note) {
 		notes = job.Notes(job.NoteOutput, "lines of the output may be there twice: the checkpoint was taken before the program had caught up with its output from before a recovery")
 	}
 	if m.RepeatsStderr {
-		notes = append(notes, job.Notef(job.NoteInfo, "lines of standard error from before a recovery may be printed again: the program had not repeated all of them by the checkpoint"))
+		notes = append(notes, job.Notef(job.NoteOutput, "lines of standard error from before a recovery may be printed again: the program had not repeated all of them by the checkpoint"))
 	}
 	for _, f := range t.files {
 		was, known := m.Outputs[f.path]

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/lampause/lampause/internal/kernel/arch"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/intercept"
@@ -58,7 +60,7 @@ func (n *Network) udpRules() []intercept.Rule {
 	return append(intercept.Frequent(messages...),
 		on(unix.SYS_SENDMMSG), on(unix.SYS_RECVMMSG),
 		on(unix.SYS_SOCKET, is(0, unix.AF_INET), dgram, only), on(unix.SYS_SOCKET, is(0, unix.AF_INET6), dgram, only),
-		on(unix.SYS_DUP, from, to), on(unix.SYS_FCNTL, from, to, is(1, unix.F_DUPFD)), on(unix.SYS_FCNTL, from, to, is(1, unix.F_DUPFD_CLOEXEC)))
+		on(unix.SYS_DUP, from, to), on(arch.SysDup2, from, to), on(unix.SYS_DUP3, from, to), on(unix.SYS_FCNTL, from, to, is(1, unix.F_DUPFD)), on(unix.SYS_FCNTL, from, to, is(1, unix.F_DUPFD_CLOEXEC)))
 }
 
 func isUDPNumber(fd int) bool { return firstUDP <= fd && fd <= lastUDP }
@@ -74,10 +76,8 @@ func (u udpCall) decode() (answer func(), ours bool) {
 			answer = u.open
 		}
 		return answer, ours
-	case unix.SYS_DUP, unix.SYS_FCNTL:
-		if isUDPNumber(u.call.Int(0)) && (u.call.NR == unix.SYS_DUP || (u.call.Int(1) == unix.F_DUPFD || u.call.Int(1) == unix.F_DUPFD_CLOEXEC) && u.call.Args[2] <= firstUDP) && !u.call.Thread.Crowded() {
-			answer = u.duplicate
-		}
+	case unix.SYS_DUP, arch.SysDup2, unix.SYS_DUP3, unix.SYS_FCNTL:
+		answer = u.decodeCopy()
 	case unix.SYS_BIND, unix.SYS_CONNECT:
 		answer = u.setAddress
 	case unix.SYS_SENDTO, unix.SYS_SENDMSG, unix.SYS_SENDMMSG:
@@ -86,6 +86,32 @@ func (u udpCall) decode() (answer func(), ours bool) {
 		answer = u.receive
 	}
 	return answer, answer != nil && u.call.identify() == "UDP"
+}
+
+// decodeCopy is decode for the calls that may copy a descriptor.
+func (u udpCall) decodeCopy() func() {
+	c := u.call
+	chosen := c.NR == arch.SysDup2 || c.NR == unix.SYS_DUP3
+	switch {
+	case !isUDPNumber(c.Int(0)), chosen && c.network.udp.watches(c.Int(1)),
+		c.NR == unix.SYS_FCNTL && c.Int(1) != unix.F_DUPFD && c.Int(1) != unix.F_DUPFD_CLOEXEC:
+		return nil
+	case chosen, c.NR == unix.SYS_FCNTL && c.Args[2] > firstUDP, c.Thread.Crowded():
+		return u.reportCopy
+	}
+	return u.duplicate
+}
+
+// reportCopy tells the supervisor of a socket that gets an unwatched number. A connected one needs no addresses.
+func (u udpCall) reportCopy() {
+	if !u.fetch(netip.AddrPort{}) {
+		return
+	}
+	if _, err := u.call.sys.PeerName(u.call.socket); err == nil {
+		u.call.conclude(netcall.Reply{GoOn: true})
+	} else if u.call.commit() {
+		u.call.forward(netcall.Request{Op: netcall.Copy, Unwatched: true})
+	}
 }
 
 // sharesNetwork is false for a caller that has made a network namespace, whose sockets the kernel serves.

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/intercept"
-	"github.com/lampause/lampause/intercept/view/stat"
 	"github.com/lampause/lampause/internal/files/unmapped"
 	"github.com/lampause/lampause/internal/kernel/arch"
 	"github.com/lampause/lampause/internal/kernel/filesys"
@@ -114,11 +113,6 @@ var errHarmless = errors.New("left to the kernel")
 // errRepeated says that the caller has left its call, and will repeat it if it lives.
 var errRepeated = errors.New("interrupted")
 
-// HasSecondGroup reports whether the user has another group than the primary one.
-func (h *Handler) HasSecondGroup() bool {
-	return slices.ContainsFunc(h.Groups, func(g int) bool { return g != os.Getegid() })
-}
-
 // commit precedes the first effect of a call.
 func (c idCall) commit() error {
 	if !c.Thread.HasOurIDs() {
@@ -168,16 +162,13 @@ func (c idCall) change(fd int, do func(path string) error) error {
 }
 
 func (c idCall) getgroups() (int, error) {
-	groups := slices.Clip(c.Groups)
+	groups := c.Groups
 	shown, _ := unix.Getgroups() // none, then
 	if slices.Equal(groups, shown) || c.Int(0) < 0 {
 		return 0, errHarmless
 	}
 	if err := c.commit(); err != nil {
 		return 0, err
-	}
-	if !stat.SeesOwners(c.Call) && c.HasSecondGroup() && unmapped.ComparesGroups(c.Thread.ID) && !slices.Contains(groups, unmapped.Overflow) {
-		groups = append(groups, unmapped.Overflow)
 	}
 	var list []byte
 	for _, gid := range groups {
@@ -295,15 +286,6 @@ func (c idCall) chown() (int, error) {
 	}
 	if !ours && uid == unmapped.Overflow {
 		return 0, unix.EPERM // as for any other user
-	}
-	if gid == unmapped.Overflow && gid != os.Getegid() && !stat.SeesOwners(c.Call) { // it stands for any other group
-		if st.Gid != unmapped.Overflow {
-			if c.HasSecondGroup() {
-				c.losses.Store(c.TID, loss{file: inodeOf(fd)})
-			}
-			return 0, unix.EPERM
-		}
-		gid = -1 // the file has one already, as from a set-group-ID directory
 	}
 	err = c.change(fd, func(path string) error { return unmapped.Chown(path, uid, gid) })
 	if err == nil && gid != -1 {

@@ -1,5 +1,5 @@
 // Package stat decides what stat(2) and its relatives show to a job: the identities that files had before a restore
-// (package fileid), and the owners that the user namespace hides.
+// (package fileid), the owners that the user namespace hides, and nothing of what the journal does to them.
 package stat
 
 import (
@@ -16,24 +16,25 @@ import (
 	"github.com/lampause/lampause/internal/kernel/arch"
 )
 
+// Journal is the file journal, as far as it shows in the status of files. Its methods are those of record.Status.
+type Journal interface {
+	IsNoticeable() bool
+	CountOwnLinks(fd int, st *unix.Statx_t) int
+	IsLeftover(fd int, st *unix.Statx_t) bool
+}
+
 // Handler answers the stat calls. The zero value intercepts nothing.
 type Handler struct {
-	// Owners has the programs that copy owners see the real ones. It is for users with a second group: without one, no copy
-	// can have another group than the job's.
-	Owners bool
+	Owners  bool           // the user namespace hides some
+	Journal func() Journal // nil without one
 
-	programs  unmapped.Programs
-	owners    unmapped.Owners
-	table     atomic.Pointer[fileid.Table]
-	installed installed
+	owners unmapped.Owners
+	table  atomic.Pointer[fileid.Table]
 }
 
 // Show has all stat calls answered by a table, once the filters have the new Rules. nil withdraws a table for which they
 // could not get them.
-func (h *Handler) Show(t *fileid.Table) {
-	h.installed.reset()
-	h.table.Store(t)
-}
+func (h *Handler) Show(t *fileid.Table) { h.table.Store(t) }
 
 // statCalls lists the calls, the most frequent first.
 func statCalls() []int32 {
@@ -43,13 +44,13 @@ func statCalls() []int32 {
 // Rules implements intercept.Handler.
 func (h *Handler) Rules() []intercept.Rule {
 	var all []intercept.Rule
-	if h.table.Load() != nil {
+	if h.Owners || h.Journal != nil || h.table.Load() != nil {
 		for _, nr := range statCalls() {
 			all = append(all, intercept.On(nr))
 		}
 	}
-	if h.Owners {
-		all = append(all, ownerRules()...)
+	if h.Journal != nil { // see hideLeftover, which also takes the journal's chdir
+		all = append(all, intercept.On(arch.SysAccess), intercept.On(unix.SYS_FACCESSAT), intercept.On(unix.SYS_FACCESSAT2))
 	}
 	return intercept.Frequent(all...)
 }
@@ -84,22 +85,42 @@ func decode(c *intercept.Call) (request, bool) {
 	return request{}, false
 }
 
+// noticeable returns the journal if it may show in a status now.
+func (h *Handler) noticeable() Journal {
+	if h.Journal != nil {
+		if j := h.Journal(); j.IsNoticeable() {
+			return j
+		}
+	}
+	return nil
+}
+
 // Handle implements intercept.Handler.
 func (h *Handler) Handle(c *intercept.Call) bool {
 	q, ok := decode(c)
 	if !ok {
-		return h.Owners && h.placeLibrary(c)
+		return h.hideLeftover(c)
+	}
+	if !h.Owners && h.table.Load() == nil && h.noticeable() == nil {
+		c.Continue()
+		return true
+	}
+	var journal Journal
+	if h.Journal != nil {
+		journal = h.Journal()
 	}
 	if !c.EnsureProgress() {
 		return true
 	}
 	var st unix.Statx_t
-	changed, err := h.look(c, &q, &st)
-	// If the kernel looks a path up again, it may find a file that has just got that name, and show its real identity.
-	final := h.table.Load() != nil && c.Thread.IsPlain() && c.GetsAnswer()
+	changed, err := h.look(c, &q, journal, &st)
+	c.Thread.CloseFound()
+	// If the kernel looks a path up again, it may find a file that has just got that name, and show its real status.
+	final := c.Thread.IsPlain() && c.GetsAnswer()
 	switch {
-	case final && errors.Is(err, unix.ENOENT):
+	case errors.Is(err, errLeftover) && c.Commit(), final && errors.Is(err, unix.ENOENT):
 		c.Return(0, unix.ENOENT)
+	case errors.Is(err, errLeftover):
 	case err != nil, !changed && (!final || q.name == noName):
 		c.Continue()
 	case !c.Commit():
@@ -111,49 +132,82 @@ func (h *Handler) Handle(c *intercept.Call) bool {
 	return true
 }
 
-// errKernel leaves a call to the kernel.
-var errKernel = errors.New("the kernel answers")
+// hideLeftover answers access(2) and chdir(2) for a name that the job has yet to make again.
+func (h *Handler) hideLeftover(c *intercept.Call) bool {
+	dir, arg := unix.AT_FDCWD, 0
+	switch c.NR {
+	case unix.SYS_FACCESSAT, unix.SYS_FACCESSAT2:
+		dir, arg = c.Int(0), 1
+	case arch.SysAccess, unix.SYS_CHDIR:
+	default:
+		return false
+	}
+	journal := h.noticeable()
+	if journal == nil {
+		return false
+	}
+	name, err := c.ReadPath(arg)
+	if err != nil || name == "" {
+		return false
+	}
+	defer c.Thread.CloseFound()
+	var st unix.Statx_t
+	fd, err := c.Thread.Lookup(dir, name, true)
+	if err != nil || unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_BASIC_STATS, &st) != nil || !journal.IsLeftover(fd, &st) {
+		return false
+	}
+	if c.Commit() {
+		c.Return(0, unix.ENOENT)
+	}
+	return true
+}
 
-// look fills st with what the caller is to see, and reports whether that differs from the kernel's answer.
-func (h *Handler) look(c *intercept.Call, q *request, st *unix.Statx_t) (changed bool, err error) {
+var (
+	errKernel   = errors.New("the kernel answers")
+	errLeftover = errors.New("the job has yet to make that name again")
+)
+
+// look fills st with what the caller is to see, and reports whether that differs from the kernel's answer. journal may be nil.
+func (h *Handler) look(c *intercept.Call, q *request, journal Journal, st *unix.Statx_t) (changed bool, err error) {
 	name, err := q.readName(c)
 	if err != nil {
 		return false, err
 	}
-	t, owners := &c.Thread, h.Owners && SeesOwners(c)
-	table := h.table.Load()
-	remembers := table != nil && !owners && t.IsPlain()
-	if remembers && h.installed.has(lookup{name, q.flags}) {
-		return false, errKernel
-	}
+	t, table, follows := &c.Thread, h.table.Load(), q.flags&unix.AT_SYMLINK_NOFOLLOW == 0
 	sync, mask := q.flags&syncFlags, unix.STATX_BASIC_STATS
 	if c.NR == unix.SYS_STATX {
-		mask = widenMask(c.Int(3), owners)
+		mask = widenMask(c.Int(3))
 	}
 	if len(table.Apart()) > 0 { // they have the ids of mountinfo
 		mask &^= unix.STATX_MNT_ID_UNIQUE
 	}
-	var fd int
-	if name != "" || owners || t.StatFD(q.dir, sync, mask, st) != nil {
-		if fd, err = t.Lookup(q.dir, name, q.flags&unix.AT_SYMLINK_NOFOLLOW == 0); err == nil {
-			err = unix.Statx(fd, "", sync|unix.AT_EMPTY_PATH, mask, st)
-		}
-		if err != nil {
-			return false, err
-		}
+	fd, err := t.Lookup(q.dir, name, follows)
+	if err == nil {
+		err = unix.Statx(fd, "", sync|unix.AT_EMPTY_PATH, mask, st)
+	}
+	if err != nil {
+		return false, err
 	}
 	if c.NR == unix.SYS_STATX && name != "" && st.Attributes&unix.STATX_ATTR_AUTOMOUNT != 0 && q.flags&unix.AT_NO_AUTOMOUNT == 0 {
 		return false, errKernel // the caller's own call mounts it
 	}
-	changed = owners && h.correctOwner(fd, st)
-	if !correctIdentity(table, st) {
-		if remembers {
-			h.installed.offer(lookup{name, q.flags}, st)
-		}
-		return changed, nil
+	if journal != nil && name != "" && journal.IsLeftover(fd, st) {
+		return false, errLeftover
 	}
-	if name != "" && !t.MayReach(q.dir, name, q.flags&unix.AT_SYMLINK_NOFOLLOW == 0) {
+	if journal != nil && (name == "" || st.Nlink > 1) {
+		links := uint32(journal.CountOwnLinks(fd, st))
+		st.Nlink, changed = st.Nlink-min(links, st.Nlink), links > 0
+	}
+	inside := *st
+	changed = h.Owners && h.correctOwner(t, fd, st) || changed
+	if !correctIdentity(table, st) && !changed {
+		return false, nil
+	}
+	if name != "" && !t.MayReach(q.dir, name, follows) {
 		return false, unix.EACCES
+	}
+	if st.Uid != inside.Uid || st.Gid != inside.Gid {
+		return true, nil
 	}
 	return true, t.MapOwner(&st.Uid, &st.Gid)
 }

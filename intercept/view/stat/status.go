@@ -8,15 +8,13 @@ import (
 	"github.com/lampause/lampause/internal/kernel"
 )
 
-// widenMask adds the fields that the corrections need to those that statx(2) asks for. Times may cost a request to a server.
-func widenMask(mask int, owners bool) int {
-	if owners {
-		mask |= unix.STATX_CTIME | unix.STATX_UID | unix.STATX_GID
-	}
+// widenMask adds the fields that the corrections need to those that statx(2) asks for. The length and the modification time
+// may cost requests to further servers.
+func widenMask(mask int) int {
 	if mask&unix.STATX_CTIME != 0 {
 		mask |= unix.STATX_MTIME
 	}
-	return mask | unix.STATX_INO
+	return mask | unix.STATX_INO | unix.STATX_TYPE | unix.STATX_CTIME
 }
 
 // correctIdentity translates a status by a table, and reports whether that has changed it.

@@ -5,11 +5,14 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// Disposable reports whether a file outside of a job's directories is a cache, or temporary space of the
-// job or of its MPI. No result depends on whether it is rolled back.
-func Disposable(path string) bool {
+// Disposable reports whether a file outside of a job's directories is a cache or transient. What others do to it is no
+// conflict, and where it has no journal, it stays as it is.
+func Disposable(path string) bool { return IsCache(path) || IsTransient(path) }
+
+// IsTransient reports whether a file is in temporary space of the job or of its MPI, or is the kernel's. It has no journal.
+func IsTransient(path string) bool {
 	const hex = "[0-9a-f][0-9a-f][0-9a-f][0-9a-f]"
-	return IsCache(path) || IsSession(path) || job.Exempt(path, []string{
+	return IsSession(path) || job.Exempt(path, []string{
 		"/dev", "/proc", "/sys",
 		mask.Spool,         // where lampause's commands in a batch script reach its checkpoints
 		"lam-" + hex + hex, // the private directory under lam batch
@@ -24,7 +27,7 @@ func IsSession(path string) bool {
 	})
 }
 
-// IsCache is Disposable for what outlives the job.
+// IsCache reports whether a file is in a cache that all programs of a user share.
 func IsCache(path string) bool {
 	return job.Exempt(path, []string{"/var/cache", ".cache", "__pycache__", ".ccache", ".nv", ".fontconfig"})
 }

@@ -47,6 +47,23 @@ var (
 	serialNumber    = regexp.MustCompile(`[0-9]{5}|^[0-9.]+$`)
 )
 
+// MatchTransient returns a test for the paths that a site may empty between the runs of a job with an environment: its
+// $TMPDIR, wherever that is, and local directories whose names say so.
+func MatchTransient(env []string) func(path string) bool {
+	var s Scope
+	for _, v := range env {
+		switch name, value, _ := strings.Cut(v, "="); name {
+		case "TMPDIR":
+			s.Temp = resolve(value)
+		case "HOME":
+			s.Home = resolve(value)
+		}
+	}
+	return func(path string) bool {
+		return within(path, s.Temp) || s.Temporary(path) && filesys.KindAt(filepath.Dir(path)).Local()
+	}
+}
+
 // Find returns the scope of a program with the environment env and the working directory work, which is "" for a pod.
 // Nothing that contains the home directory, the submit directory or one of durable is scratch space.
 func Find(env []string, work string, durable ...string) Scope {

@@ -12,6 +12,4 @@
 // The functions here use the server if the process has inherited its socket ([Pass]), and otherwise make the
 // call themselves. Their ids are those outside. Both ends are one build, or the server is older: requests
 // may only be added.
-//
-// stat(2) is too frequent to be corrected for all. [Programs] tells which need it.
 package unmapped

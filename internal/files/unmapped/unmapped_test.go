@@ -15,26 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestUsesOwnersByName(t *testing.T) {
-	for want, lines := range map[bool][]string{
-		true: {
-			"cp -a a b", "cp -rpv a b", "cp a b --preserve=ownership", "cp --archive a b", "sed -Ei.bak s/a/b/ f", "sed --in-place p f",
-			"perl5.36.0 -0777pi -e 1", "ls -hl", "ls --full-time", "find . ! -group p", "find -printf %-8g", "gawk -i inplace 1 f", "ssh h",
-		},
-		false: {
-			"cp -r a b", "cp --parents a b", "sed -n /i/p", "perl -Mstrict -Ilib x", "ls -d --color", "find -name user -printf %p",
-			"python3.11 -i", "bash -l", "gawk 1",
-		},
-	} {
-		for _, line := range lines {
-			args := strings.Fields(line)
-			if got, known := usesOwnersByName(args[0], func() []string { return args }); got != want || !known {
-				t.Errorf("%s: %v, known: %v", line, got, known)
-			}
-		}
-	}
-}
-
 func aclOf(all ...entry) []byte {
 	acl, _ := binary.Append([]byte{2, 0, 0, 0}, binary.LittleEndian, all)
 	return acl

@@ -5,6 +5,7 @@ import "golang.org/x/sys/unix"
 // System calls that newer architectures lack. They are for recognising a program's calls, never for
 // making one: a port gives each a distinct number that no call has.
 const (
+	SysAccess    = unix.SYS_ACCESS
 	SysArchPrctl = unix.SYS_ARCH_PRCTL
 	SysChmod     = unix.SYS_CHMOD
 	SysChown     = unix.SYS_CHOWN

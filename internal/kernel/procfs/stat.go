@@ -6,39 +6,42 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Stat is the part of /proc/PID/stat that an image needs.
 type Stat struct {
-	Comm        string
-	State       byte
-	PPid        int
-	PGrp        int
-	Session     int
-	TTY         int // device of the controlling terminal, 0 if none
-	TTYGroup    int // its foreground process group, -1 if none
-	Nice        int
-	Flags       uint64 // PF_* of linux/sched.h
-	MinFlt      uint64 // page faults that needed no disk
-	ChildFlt    uint64 // the same of the children that it has reaped
-	UserTicks   uint64 // processor time
-	SystemTicks uint64
-	StartTicks  uint64 // since boot: with the pid the identity of a process
-	StartCode   uint64
-	EndCode     uint64
-	StartStack  uint64
-	RTPriority  int
-	Policy      int
-	CPU         int // where it runs, or ran last
-	StartData   uint64
-	EndData     uint64
-	StartBrk    uint64
-	ArgStart    uint64
-	ArgEnd      uint64
-	EnvStart    uint64
-	EnvEnd      uint64
-	ExitSignal  int // signal that its parent gets when it ends
-	ExitCode    int // wait status of a zombie
+	Comm             string
+	State            byte
+	PPid             int
+	PGrp             int
+	Session          int
+	TTY              int // device of the controlling terminal, 0 if none
+	TTYGroup         int // its foreground process group, -1 if none
+	Nice             int
+	Flags            uint64 // PF_* of linux/sched.h
+	MinFlt           uint64 // page faults that needed no disk
+	ChildFlt         uint64 // the same of the children that it has reaped
+	UserTicks        uint64 // processor time
+	SystemTicks      uint64
+	ChildUserTicks   uint64 // the same of the children that it has reaped
+	ChildSystemTicks uint64
+	StartTicks       uint64 // since boot: with the pid the identity of a process
+	StartCode        uint64
+	EndCode          uint64
+	StartStack       uint64
+	RTPriority       int
+	Policy           int
+	CPU              int // where it runs, or ran last
+	StartData        uint64
+	EndData          uint64
+	StartBrk         uint64
+	ArgStart         uint64
+	ArgEnd           uint64
+	EnvStart         uint64
+	EnvEnd           uint64
+	ExitSignal       int // signal that its parent gets when it ends
+	ExitCode         int // wait status of a zombie
 }
 
 // ReadStat reads /proc/PID/stat. For that the kernel goes through all threads of the
@@ -47,8 +50,11 @@ func ReadStat(pid int) (*Stat, error) { return parsed(pid, "stat", ParseStat) }
 
 // ReadThreadStat is ReadStat for a single thread.
 func ReadThreadStat(tid int) (*Stat, error) {
-	return parsed(tid, "task/"+strconv.Itoa(tid)+"/stat", ParseStat)
+	return parsed(tid, ThreadStat(tid), ParseStat)
 }
+
+// ThreadStat returns the name of that file in the thread's directory.
+func ThreadStat(tid int) string { return "task/" + strconv.Itoa(tid) + "/stat" }
 
 // Ending reports whether a process has ended, or is being ended by the kernel and will not run any
 // more: its descriptors may be closed already, though its parent has not been notified yet.
@@ -106,6 +112,8 @@ func ParseStat(text []byte) (*Stat, error) {
 		{11, &s.ChildFlt},
 		{14, &s.UserTicks},
 		{15, &s.SystemTicks},
+		{16, &s.ChildUserTicks},
+		{17, &s.ChildSystemTicks},
 		{22, &s.StartTicks},
 		{26, &s.StartCode},
 		{27, &s.EndCode},
@@ -125,4 +133,13 @@ func ParseStat(text []byte) (*Stat, error) {
 		*p.dst = n
 	}
 	return s, nil
+}
+
+// ReadRunTime returns the CPU clock of a thread. It is exact while the thread sleeps. Source: Documentation/scheduler/sched-stats.rst.
+func ReadRunTime(tid int) (ran time.Duration, err error) {
+	text, err := Read(tid, "schedstat")
+	if err == nil {
+		_, err = fmt.Sscan(string(text), &ran)
+	}
+	return ran, err
 }

@@ -201,11 +201,6 @@ func (c Contention) Vacate(name string) { _ = unix.Symlinkat("-", c.FD, vacated+
 // WasVacated reports whether any node has called Vacate.
 func (c Contention) WasVacated(name string) bool { return c.has(vacated + name) }
 
-// MarkRemoval records that a file loses one of its names, and reports whether that is the first since Reset.
-func (c Contention) MarkRemoval(file string) (first bool) {
-	return unix.Symlinkat(visited, c.FD, contended+"file-"+file) == nil
-}
-
 // Reset forgets all visits, arrivals and removals. No node has calls, and each forgets which names it has used.
 func (c Contention) Reset() {
 	for _, link := range c.links(contended) {

@@ -91,6 +91,14 @@ func (t *Tracker) TakeNames() map[string]bool {
 	return all
 }
 
+// HasWritten reports whether TakeNames would return a file.
+func (t *Tracker) HasWritten(name string) bool {
+	t.names.mu.Lock()
+	defer t.names.mu.Unlock()
+	_, written := t.names.held[name]
+	return written
+}
+
 // mostNames bounds the names that are collected between two epochs.
 const mostNames = 4096
 

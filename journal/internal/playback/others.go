@@ -18,7 +18,7 @@ import (
 
 // ofOthers reports whether a new file, or something in a new directory, is not the job's alone.
 func (p *player) ofOthers(d vfs.Dir, name string, f vfs.File) (found bool, err error) {
-	if p.leaves(f.ID) || p.plan.makers[f.ID] == aside.Other || p.isUsed(d, name, f) {
+	if p.leaves(f.ID) || p.plan.makers[f.ID] == aside.Other || p.isUsed(d, name, f) || p.isSharedResult(d, name, f) {
 		return true, nil
 	}
 	if p.foreign(f) || !f.Is(unix.S_IFDIR) {
@@ -26,7 +26,7 @@ func (p *player) ofOthers(d vfs.Dir, name string, f vfs.File) (found bool, err e
 	}
 	err = p.within(d, name, func(sub vfs.Dir) error {
 		return p.eachNew(sub, func(name string, f vfs.File, known bool) (err error) {
-			if p.isUnrecordedCache(sub, name) {
+			if p.isUnrecorded(sub, name) {
 				return nil
 			}
 			found = found || !known
@@ -44,10 +44,16 @@ func (p *player) isUsed(d vfs.Dir, name string, f vfs.File) bool {
 	return p.plan.users.use(vfs.PathIn(d.FD, name), f)
 }
 
-// isUnrecordedCache reports whether a name in a new directory is that of a cache, which has no records in followed
+// isSharedResult reports whether a new name in a cache has a file that the job has finished, and another job has read.
+func (p *player) isSharedResult(d vfs.Dir, name string, f vfs.File) bool {
+	return f.Is(unix.S_IFREG) && p.index.Names[d.ID][name] == vfs.Nothing && p.e.Volume.IsCache(path.Join(d.Path, name)) &&
+		p.plan.writers[f.ID] == aside.Job && p.plan.users.needed()[f.ID]
+}
+
+// isUnrecorded reports whether a name in a new directory is transient, and so has no records in followed
 // trees. It goes with the directory.
-func (p *player) isUnrecordedCache(d vfs.Dir, name string) bool {
-	return aside.Disposable(path.Join("/dir", name)) && !p.e.Volume.InRoots(d.Path)
+func (p *player) isUnrecorded(d vfs.Dir, name string) bool {
+	return aside.IsTransient(path.Join("/dir", name)) && !p.e.Volume.InRoots(d.Path)
 }
 
 // foreign reports whether a file has another owner than the journal. Programs of root may
@@ -102,6 +108,9 @@ func (p *player) goRound(d vfs.Dir, name string, f vfs.File, want vfs.ID, err er
 		p.inform("%s/%s stays: others use it as a lock", d.Path, name)
 		return p.e.Volume.MarkLeftover(f.ID)
 	}
+	if p.isSharedResult(d, name, f) {
+		return nil
+	}
 	if want == vfs.Nothing && p.plan.makers[f.ID] == aside.Other {
 		p.inform("%s/%s was made by somebody else, and stays", d.Path, name)
 		return nil
@@ -118,7 +127,7 @@ func (p *player) goRound(d vfs.Dir, name string, f vfs.File, want vfs.ID, err er
 // weed takes what the job made, or moved there, out of a new directory.
 func (p *player) weed(d vfs.Dir) error {
 	return p.eachNew(d, func(name string, f vfs.File, known bool) error {
-		if p.isUnrecordedCache(d, name) {
+		if p.isUnrecorded(d, name) {
 			return p.takeAway(d, name, f)
 		}
 		_, old := p.index.Inodes[f.ID]

@@ -95,7 +95,7 @@ func (p *player) load() error {
 	err := p.index.Read(p.e)
 	for _, rec := range p.index.Losses {
 		if text, ok := strings.CutPrefix(rec, store.InDoubt); ok && p.plan != nil {
-			p.plan.notes = append(p.plan.notes, job.Note{Kind: job.NoteDoubt, Text: text})
+			p.plan.notes = append(p.plan.notes, job.Note{Kind: job.NoteFile, Text: text})
 		} else {
 			p.notes = append(p.notes, rec)
 		}

@@ -41,6 +41,9 @@ type Config struct {
 	Follow bool `json:"-"`
 	// Alone says that no other process makes changes through these journals, which makes records cheaper.
 	Alone bool `json:"-"`
+
+	// ImageDevice is the file system of the job's images, if that is known.
+	ImageDevice uint64 `json:"-"`
 }
 
 const defaultLargest = 1 << 30
@@ -59,13 +62,10 @@ func (c Config) Places() (all []string) {
 	return all
 }
 
-// HomeCaches are the caches in a home directory.
-var HomeCaches = []string{".cache", ".ccache", ".nv"}
-
-// Caches returns those of Exempt that Scope adds for a home directory.
+// Caches returns those of Exempt that releases up to 0.5 have added for a job in a home directory.
 func (c Config) Caches() []string {
 	return slices.DeleteFunc(slices.Clone(c.Exempt), func(p string) bool {
-		return !job.Within(p, c.Dirs) || !slices.Contains(HomeCaches, path.Base(p))
+		return !job.Within(p, c.Dirs) || !slices.Contains([]string{".cache", ".ccache", ".nv"}, path.Base(p))
 	})
 }
 

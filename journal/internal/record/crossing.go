@@ -11,13 +11,13 @@ import (
 	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
-// A rename may take files to where changes are not recorded, or bring them from there: the job's temporary directories
-// and caches, if they are on the file system of a covered directory. Sites and restarts wipe those. So such a rename is
+// A rename may take files to where changes are not recorded, or bring them from there: the job's temporary directories,
+// if they are on the file system of a covered directory. Sites and restarts wipe those. So such a rename is
 // recorded like a move between file systems, as the removal or creation of everything that it moves.
 
 // leavesToImage reports whether a name of a rename needs no record, as it is in a directory of which the image has all.
 func (p *preparation) leavesToImage(s *spot) bool {
-	return p.in.Op == call.Rename && s.v == nil && aside.Disposable(s.Path()) && !aside.IsCache(s.Path())
+	return p.in.Op == call.Rename && s.v == nil && aside.IsTransient(s.Path())
 }
 
 // cross precedes a rename or link from one spot to another, of which one may be unrecorded space.
@@ -83,13 +83,4 @@ func saveDeparting(e *Epoch, s *spot) error {
 		return nil
 	}
 	return err
-}
-
-// copyInsteadOfLink precedes the removal of one of a file's names. The others may be in unrecorded space. A copy leaves
-// the link count as programs expect it, but is made only within the budget of the epoch.
-func copyInsteadOfLink(e *Epoch, s *spot) (saved bool) {
-	if s.File.Is(unix.S_IFREG) && e.Store.MustCopy(s.File.ID) && e.Store.Copied.Load() < CopyBudget {
-		_ = e.Store.CopyFile(&s.Entry, CopyBudget-e.Store.Copied.Load()) // else it is linked
-	}
-	return e.Store.Has(store.Record(store.Contents, s.File.ID))
 }

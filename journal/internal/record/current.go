@@ -25,7 +25,7 @@ func (v *Volume) tick() time.Duration {
 // openGate follows Furnish.
 func (v *Volume) openGate(alone bool, switches *atomic.Uint64) {
 	cfg := gate.Config{Tick: v.tick(), Patience: v.Store.Patience, Switches: switches, Sync: v.sync, Lost: func() {
-		v.Store.Report.Advise(v.Store.Place.Path + ": a node that seems to be lost was changing files: those that several nodes change at the same moment may not go back")
+		v.Store.Report.Tell(v.Store.Place.Path + ": a node that seems to be lost was changing files: after a rollback, check the files that several nodes change")
 	}}
 	cfg.Expired = func() {
 		v.Store.Report.Tell(v.Store.Place.Path + ": a node stalled while it was changing files, and its lease expired: after a rollback, check the files that several nodes change")

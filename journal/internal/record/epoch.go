@@ -21,17 +21,16 @@ type Epoch struct {
 	v     *Volume
 	users atomic.Int32
 
-	Watcher    *access.Watcher
-	heldCaches func() map[string]bool // at this epoch and those before; see listHeldCaches
-	outside    *outside.Writer
+	Watcher   *access.Watcher
+	inherited func() traces
+	reads     readLog
+	outside   *outside.Writer
 
 	mu      sync.Mutex
 	dirs    map[vfs.ID]bool   // that were entered: made after the epoch?
 	missed  map[vfs.ID]int    // how often a directory was not where this node took it to be
 	visited map[gate.Key]bool // names that other nodes know this one to use
 	parts   map[vfs.ID]*parts // of files whose writes are announced
-
-	linked sync.Map // the IDs of files of the epoch that this node has given a further name in a covered directory
 }
 
 // openToRecord opens the journal of an epoch. The caller prepares and closes it.
@@ -44,7 +43,8 @@ func (v *Volume) openToRecord(n job.Epoch) (*Epoch, error) {
 		Store: stored, v: v, outside: outside.NewWriter(stored, &v.appenders),
 		dirs: map[vfs.ID]bool{}, missed: map[vfs.ID]int{}, visited: map[gate.Key]bool{}, parts: map[vfs.ID]*parts{},
 	}
-	e.heldCaches = sync.OnceValue(func() map[string]bool { return v.Store.ReadPaths(0, heldPrefix) })
+	e.reads.prepare(stored)
+	e.inherited = sync.OnceValue(v.findTraces)
 	e.users.Store(1)
 	return e, nil
 }
@@ -61,6 +61,7 @@ func (e *Epoch) close() {
 		e.Watcher.Close()
 	}
 	e.outside.Close()
+	e.reads.close()
 	e.Store.Close()
 }
 

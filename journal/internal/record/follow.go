@@ -25,7 +25,7 @@ import (
 type follower struct {
 	j          *Recorder
 	unfollowed map[string]bool // directories that cannot be covered
-	journaled  sync.Map        // paths in temporary directories and caches that have records in this epoch
+	journaled  sync.Map        // paths in temporary directories that have records in this epoch
 	aliases    []alias
 }
 
@@ -96,7 +96,7 @@ func (j *Recorder) classify(s *spot) error {
 		j.dirs.forgetRoots()
 	}
 	name := s.Path()
-	if _, log := j.movedLogs.Load(name); log || job.Exempt(name, j.Config.Exempt) && !j.trees.isJournaled(name) {
+	if _, log := j.movedLogs.Load(name); log || job.Exempt(name, j.Config.Exempt) {
 		return nil
 	}
 	for _, v := range j.Volumes {
@@ -128,14 +128,14 @@ func (j *Recorder) classify(s *spot) error {
 	return nil
 }
 
-// worthFollowing leaves out caches, the job's own temporary files, which are in its images, the journals of others,
+// worthFollowing leaves out the job's own temporary files, which are in its images, the journals of others,
 // and the checkpoints that lampause's commands reach from inside the job.
 func (f *follower) worthFollowing(s *spot) bool {
 	name := s.Path()
 	if f.isJournaled(name) {
 		return true
 	}
-	if aside.Disposable(name) || strings.Contains(name, "/"+PlacePrefix) || strings.Contains(name, "/"+aside.Prefix) {
+	if aside.IsTransient(name) || strings.Contains(name, "/"+PlacePrefix) || strings.Contains(name, "/"+aside.Prefix) {
 		return false
 	}
 	return f.j.outside.Scratch == nil || !f.j.outside.Scratch.Temporary(strings.TrimSuffix(name, " (deleted)"))

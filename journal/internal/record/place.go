@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -26,7 +27,7 @@ func (j *Recorder) cover() error {
 		}
 	}
 	for _, v := range j.Volumes {
-		if err := errors.Join(v.share(j.Config), v.activate(j.Config.Alone, &j.switches)); err != nil {
+		if err := errors.Join(v.share(), v.activate(j.Config.Alone, &j.switches)); err != nil {
 			return fmt.Errorf("journal: %s: %w", v.Store.Roots[0].Path, err)
 		}
 		v.shared = append(v.shared, v.Untried()...)
@@ -98,12 +99,12 @@ func (v *Volume) close() {
 
 // share publishes which directories are covered, and finds other jobs that cover them. It says nothing of the
 // home directory, in which PBS and Grid Engine start every job.
-func (v *Volume) share(c Config) error {
+func (v *Volume) share() error {
 	for _, r := range v.Store.Roots {
 		if err := v.Store.PublishRoot(r.Path, string(r.ID)); err != nil {
 			return err
 		}
-		if slices.Contains(c.Caches(), path.Join(r.Path, HomeCaches[0])) {
+		if home, _ := filepath.EvalSymlinks(os.Getenv("HOME")); r.Path == home {
 			continue
 		}
 		for _, dir := range []string{path.Dir(r.Path), r.Path} {

@@ -152,8 +152,6 @@ func (p *preparation) attempt() (err error) {
 	switch {
 	case err != nil:
 		return err
-	case p.from.v == nil && p.coverHeldCache():
-		return vfs.ErrMoved
 	case v == nil:
 		return p.outside()
 	}

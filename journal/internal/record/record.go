@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"errors"
 
 	"golang.org/x/sys/unix"
@@ -36,6 +37,9 @@ func (p *preparation) record() error {
 	}
 	if err := p.mustFail(); errors.Is(err, ErrOutside) || err != nil && p.answers() {
 		return err
+	}
+	if p.mayFreeRoom() {
+		p.v.Store.Space.CheckFull()
 	}
 	var err error
 	switch p.in.Op {
@@ -79,6 +83,13 @@ func (p *preparation) mustFail() error {
 		return unix.ENOENT
 	}
 	return nil
+}
+
+// mayFreeRoom reports whether the call may remove or empty a large file.
+func (p *preparation) mayFreeRoom() bool {
+	const large = 1 << 20
+	loser := cmp.Or(p.to, p.from)
+	return loser.File.Takes() >= large && (p.in.Op == call.Unlink || p.in.Op == call.Rename || p.in.Op == call.Open && p.in.Flags&unix.O_TRUNC != 0)
 }
 
 // updates reports whether an open with these flags leaves the contents, and can then change them in place.
@@ -373,9 +384,6 @@ func (p *preparation) moving(from, to *spot) {
 		e.Watcher.Making()(string(f.ID))
 		return
 	case p.in.Op == call.Link:
-		if from.old {
-			e.linked.Store(f.ID, true)
-		}
 		e.Watcher.Linked(string(f.ID))
 		e.Watcher.Moving(string(f.ID), access.Dir{}, "", to.watched())
 	default:

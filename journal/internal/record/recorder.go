@@ -24,6 +24,8 @@ type Recorder struct {
 	Env     store.Env
 	Volumes []*Volume
 	Stores  store.Volumes // of Volumes, in the same order
+	Reads   Reads
+	Status  Status
 
 	writes    lazyWriteLog
 	movedLogs sync.Map // the paths that this node has renamed a log to
@@ -48,9 +50,9 @@ func New(cfg Config, found bool) *Recorder {
 	j := &Recorder{Config: cfg, stop: func() {}}
 	j.Env = store.Env{
 		Key: cfg.Key, ConfigDirs: cfg.Dirs, Exempt: cfg.Exempt, Largest: cfg.Largest, Block: cfg.Block, AsideLimit: cfg.AsideLimit,
-		Found: found, PathOfRoot: j.dirs.pathOfRoot,
+		ImageDevice: cfg.ImageDevice, Found: found, PathOfRoot: j.dirs.pathOfRoot,
 	}
-	j.trees.j = j
+	j.trees.j, j.Reads.j, j.Status.j = j, j, j
 	return j
 }
 
@@ -118,7 +120,6 @@ func (j *Recorder) Begin(ctx context.Context, epoch, oldest job.Epoch, writers [
 	defer j.Env.Losses.TrackEpoch(epoch, slices.Clone(j.Stores))()
 	more, err := j.KeepWriters(ctx, writers)
 	listImaged(j, epoch, writers)
-	listHeldCaches(j, epoch, writers)
 	for _, v := range j.Volumes {
 		if v.gate.Drain(); j.Env.Found {
 			err = errors.Join(err, v.Store.Retire())

@@ -282,15 +282,7 @@ func (p *preparation) keepRemoved(s *spot, moves bool) error {
 		e.put(s, store.Record(store.Unlinked, f.ID), store.LastName)
 		return nil
 	case !f.Last():
-		// Of two nodes that remove its names at once, one is the second. On NFS a name may be a silly one. Playback does not
-		// search followed trees, but finds the names that the job has made.
-		e.put(s, store.Record(store.Unlinked, f.ID), "-")
-		first := !p.v.Store.Remote && (p.v.Store.Alone || e.Store.Contention().MarkRemoval(string(f.ID)))
-		_, linked := e.linked.Load(f.ID)
-		mayRemain := (first && !s.followed || linked) && int(f.Stat.Nlink)-p.v.Store.Holds(f.ID) > 1
-		if e.Store.CanBeMade(f) || mayRemain && copyInsteadOfLink(e, s) {
-			return nil
-		}
+		e.put(s, store.Record(store.Unlinked, f.ID), "-") // playback may not find its other names, so it gets a link, too
 	}
 	p.v.Store.Space.Added.Add(f.Takes(), 1)
 	err := p.v.Store.WithRoom(func() error { return e.linkIn(s) })
@@ -322,6 +314,10 @@ func (e *Epoch) linkIn(s *spot) error {
 		return err
 	}
 	defer pinned.Close()
+	e.v.hasLinked.Store(true)
+	if !s.File.Last() {
+		e.v.Store.ReleaseFromTrash(s.File.ID) // its ctime is about to change anyway
+	}
 	err = e.v.Store.Disk.Do("link", func() error {
 		return unix.Linkat(unix.AT_FDCWD, vfs.PathIn(pinned.FD, ""), e.Store.Dir.FD, store.Record(store.Files, s.File.ID), unix.AT_SYMLINK_FOLLOW)
 	})

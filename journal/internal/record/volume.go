@@ -46,6 +46,9 @@ type Volume struct {
 	inherits  func() bool // the journal had leftovers when the job first looked for one
 	appenders outside.Appenders
 
+	made      func() (unix.Statx_t, error) // the status of the place; without a birth time that is 0
+	hasLinked atomic.Bool                  // this process has linked a file into the journal
+
 	InUse atomic.Bool // programs run, as far as this process has seen
 	Claim string      // link name of the last Back's claim, until Flush; guarded by Recorder.mu
 }
@@ -55,6 +58,10 @@ func (j *Recorder) NewVolume(mount int) *Volume {
 	v := &Volume{Store: store.NewVolume(&j.Env, mount), writes: &j.writes, writers: j.writers}
 	v.Late.v = v
 	v.inherits = sync.OnceValue(func() bool { return len(ListLeftovers(v.Store.Place.FD, "")) > 0 })
+	v.made = sync.OnceValues(func() (st unix.Statx_t, err error) {
+		err = unix.Statx(v.Store.Place.FD, "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &st)
+		return st, err
+	})
 	return v
 }
 
@@ -88,6 +95,7 @@ func (v *Volume) Begin(ctx context.Context, n job.Epoch, all store.Volumes) erro
 		}
 		old.Close()
 	}
+	v.Store.MarkBoot()
 	names, err := vfs.List(v.Store.Place.FD, "")
 	if err == nil && slices.Contains(names, store.Stop) {
 		err = playback.DropStop(v.Store)
@@ -118,8 +126,9 @@ func (v *Volume) Begin(ctx context.Context, n job.Epoch, all store.Volumes) erro
 //
 // Expected errors: gate.ErrWaited; errLate; store.ErrVoid; those of the file system.
 func (v *Volume) start(ctx context.Context, n job.Epoch) error {
-	begun := func() (bool, error) {
-		all, err := v.Store.Epochs()
+	var all []job.Epoch
+	begun := func() (_ bool, err error) {
+		all, err = v.Store.Epochs()
 		if err == nil && len(all) > 0 && all[len(all)-1] > n {
 			err = ErrLate
 		}
@@ -140,6 +149,9 @@ func (v *Volume) start(ctx context.Context, n job.Epoch) error {
 		return err
 	}
 	err = errors.Join(v.isOver(), v.Store.WithRoom(func() error { return v.Store.MakeEpoch(n) }), v.Store.Raise(n))
+	if err == nil && len(all) > 0 {
+		err = v.Store.PassOwed(all[len(all)-1], n)
+	}
 	if err != nil || v.Store.Found { // the process that records must not come before our records
 		return err
 	}
@@ -172,7 +184,7 @@ func (j *Recorder) Sweep() {
 		}
 		j.wg.Go(func() {
 			for _, n := range names {
-				_ = j.Env.Disk.RemoveAll(v.Store.Place.FD, path.Join("trash", n)) // the next sweep finds it again
+				v.Store.SweepTrash(n)
 			}
 		})
 	}

@@ -21,6 +21,7 @@ func (s *Space) Ease() {
 	s.easing.Lock()
 	defer s.easing.Unlock()
 	added, r := s.Added.take(), s.room()
+	s.checkFull(r)
 	s.warnOfUnseen(added, r)
 	if s.measured != nil {
 		s.measured.added = s.measured.added.plus(added)

@@ -15,6 +15,7 @@ type Env struct {
 	Exempt         []string
 	Largest, Block int64
 	AsideLimit     int64
+	ImageDevice    uint64
 
 	Found    bool          // the journals are those of another process, and this one creates none
 	Quick    int64         // files up to this size are simply copied

@@ -116,6 +116,29 @@ const (
 	StopList = Stop + "/list" // is written once, when the job's processes have ended
 )
 
+// IsStopped reports whether the job's processes were ended in order.
+func (v *Volume) IsStopped() bool {
+	f, err := v.LookFresh(v.Place.FD, Stop)
+	return err == nil && f.ID != vfs.Nothing
+}
+
+// boot is a link beside the epochs of a local disk. It leads to the vfs.BootID under which they were last used.
+const boot = "boot"
+
+// MarkBoot reports whether the machine has booted since the last call. Nothing in a journal is synced, so a loss of power
+// can leave it incomplete.
+func (v *Volume) MarkBoot() (booted bool) {
+	if v.Remote {
+		return false
+	}
+	was, _ := vfs.ReadLink(v.Place.FD, boot) // a new place, or one of an earlier release
+	if was != vfs.BootID() {
+		_ = unix.Unlinkat(v.Place.FD, boot, 0)
+		_ = unix.Symlinkat(vfs.BootID(), v.Place.FD, boot) // without room, the next boot goes unnoticed
+	}
+	return was != "" && was != vfs.BootID()
+}
+
 // WrittenLog begins the names of the lists of written paths that earlier releases kept beside the epochs.
 const WrittenLog = "written-"
 

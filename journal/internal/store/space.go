@@ -5,6 +5,7 @@ import (
 	"os"
 	"path"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -29,6 +30,8 @@ type Space struct {
 	v     *Volume
 	Quota Limits
 	Added Tally
+
+	shortage atomic.Pointer[string] // see CheckFull
 
 	easing      sync.Mutex // guards below; taken before the locks of the volume
 	measured    *measured  // nil while there is plenty of room

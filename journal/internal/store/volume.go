@@ -116,18 +116,6 @@ func (v *Volume) Links(prefix string) ([]string, error) {
 	return slices.DeleteFunc(all, func(n string) bool { return !strings.HasPrefix(n, prefix) || strings.HasSuffix(n, PlayedSuffix) }), err
 }
 
-// Holds counts the names that a file has in the journals.
-func (v *Volume) Holds(id vfs.ID) int {
-	n := 0
-	all, _ := v.Epochs()
-	for _, e := range all {
-		if got, _, err := v.Place.Identify(path.Join(EpochName(e), Files, string(id))); err == nil && got == id {
-			n++
-		}
-	}
-	return n
-}
-
 // OpenFile opens or creates a file beside the journals. Another node may have replaced the file,
 // which this node would otherwise not see for some time.
 func (v *Volume) OpenFile(name string) (*os.File, error) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lampause/lampause/engine/undo"
 	"github.com/lampause/lampause/internal/api/podapi"
+	"github.com/lampause/lampause/internal/files/scratchdir"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/journal"
 	"github.com/lampause/lampause/journal/witness"
@@ -57,7 +58,7 @@ type Files struct {
 
 // New returns the files of a pod, which may be none.
 func New(cfg Config) *Files {
-	f := &Files{cfg: cfg, driver: undo.Driver{Files: undo.FilesOf(cfg.Spec), Node: cfg.Node, FromStart: cfg.FromStart}}
+	f := &Files{cfg: cfg, driver: undo.Driver{Files: undo.FilesOf(cfg.Spec), Node: cfg.Node, FromStart: cfg.FromStart, IsTransient: scratchdir.MatchTransient(cfg.Spec.Env)}}
 	f.driver.Witness = func(ctx context.Context, o witness.Order) (witness.Answer, error) { return f.cfg.Witness(ctx, o) }
 	if cfg.Replaces {
 		f.halts.why = ByRecovery

@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/lampause/lampause/job"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/intercept/netcall"
@@ -13,9 +15,9 @@ import (
 )
 
 const (
-	groupWarning     = "a program sends IPv6 multicasts, which reach only the job's sockets on its own node; use an IPv4 group instead"
-	unwatchedWarning = "a UDP socket has a descriptor number that is not watched, after dup2 or among very many descriptors: " +
-		"recvmsg on it names senders by loopback addresses, and sendmsg with MSG_NOSIGNAL reaches only those; use recvfrom and sendto"
+	groupFinding     = "a program has sent IPv6 multicasts, which reach only the job's sockets on its own node; use an IPv4 group instead"
+	unwatchedFinding = "a UDP socket had a descriptor number that is not watched, after dup2 or among very many descriptors: " +
+		"recvmsg on it names senders by loopback addresses, and sendmsg with MSG_NOSIGNAL reaches only those; leave it at its first number"
 )
 
 // makeUDP makes a call on a UDP socket. pod-init has committed those that change it.
@@ -28,10 +30,12 @@ func (c *call) makeUDP() (reply netcall.Reply, err error) {
 		reply.GoOn, err = relay.Connect(c.Socket, c.Addr)
 	case netcall.Datagram:
 		if reply.Addr, reply.Group, err = relay.Route(c.Socket, c.Addr); reply.Group && c.Addr.Addr().Is6() {
-			c.warnOnce(groupWarning)
+			c.found.Store(groupFinding, true)
 		}
 	case netcall.Sent:
 		relay.Forward()
+	case netcall.Copy:
+		reply.GoOn = true
 	case netcall.Sender:
 		reply.Addr = relay.Peer(c.Addr)
 	case netcall.SockName:
@@ -44,12 +48,23 @@ func (c *call) makeUDP() (reply netcall.Reply, err error) {
 	}
 	if errors.Is(err, datagram.ErrDevice) {
 		c.warnOnce(err.Error())
-	} else if c.Unwatched {
-		c.warnOnce(unwatchedWarning)
+	} else if c.Unwatched && datagram.IsRelayed(c.sys, c.Socket) {
+		c.found.Store(unwatchedFinding, true)
 	}
 	return reply, err
 }
 
+// Findings names what the programs may have seen otherwise than in a plain job.
+func (n *Network) Findings() (notes []job.Note) {
+	for _, text := range []string{groupFinding, unwatchedFinding} {
+		if _, found := n.found.Load(text); found {
+			notes = append(notes, job.Note{Kind: job.NoteState, Text: text})
+		}
+	}
+	return notes
+}
+
+// warnOnce explains an error that a program gets.
 func (n *Network) warnOnce(text string) {
 	if _, told := n.warned.LoadOrStore(text, true); !told {
 		n.cfg.Warn(text)

@@ -63,7 +63,7 @@ type Network struct {
 	secret  string              // of connections that are handed off to this pod
 	made    chan *podconn.Peers // for Run
 
-	warned sync.Map // texts
+	warned, found sync.Map // texts
 
 	mu    sync.Mutex // guards below
 	self  job.PodAddress

@@ -27,7 +27,7 @@ func (p *Processes) placeLibraries(ctx context.Context) error {
 			err = nil
 		}
 		if p.uncorrected = err != nil; p.uncorrected && launcher == job.LauncherOpenMPI {
-			p.cfg.Warn("Open MPI 4 cannot make windows between nodes in this job: " + err.Error())
+			p.cfg.Warn("Open MPI 4 will refuse to start in this job, as its faults cannot be corrected: " + err.Error())
 		}
 	}
 	if p.cfg.Spec.Fabric == "" {

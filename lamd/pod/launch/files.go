@@ -27,10 +27,9 @@ type Files struct {
 	AsideLimit int64             // likewise
 	Scratch    *scratchdir.Scope // as for undo.WithScratch
 
+	Images  string   // their directory
 	Relayed []string // as in witness.Order
 	Relay   string
-
-	Watched func(context.Context) []string // returns the files for undo.ChangedReads; may be nil
 }
 
 // watchFiles makes pod-init witness changes to files, from the first process on. A pod can also run
@@ -42,15 +41,11 @@ func (p *Processes) watchFiles(ctx context.Context) error {
 	ctx, cancel := progress.WithTimeout(ctx, launchTimeout)
 	defer cancel()
 	f := p.cfg.Files
-	var watched []string
-	if f.Watched != nil {
-		watched = f.Watched(ctx)
-	}
 	open := func(ctx context.Context, o witness.Order) (witness.Answer, error) {
 		o.Relayed, o.Relay = f.Relayed, f.Relay
 		return p.init.Files(ctx, o)
 	}
-	err := undo.Open(ctx, undo.WithScratch(open, f.Scratch), journal.Config{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit}, f.Shared, watched...)
+	err := undo.Open(ctx, undo.WithScratch(undo.WithImages(open, f.Images), f.Scratch), journal.Config{Dirs: f.Dirs, Key: f.Key, Exempt: f.Exempt, AsideLimit: f.AsideLimit}, f.Shared)
 	if err == nil && f.Start {
 		if _, err = p.init.Files(ctx, witness.Order{Op: witness.Start}); err != nil && ctx.Err() == nil {
 			return initFailure(err)
@@ -68,7 +63,7 @@ func (p *Processes) watchFiles(ctx context.Context) error {
 	p.blind = err
 	p.mu.Unlock()
 	if err != nil && rankenv.StoresUndumpable(p.cfg.Spec.Env) {
-		return handlers.Client{Init: p}.Intercept(ctx, nil)
+		return handlers.Client{Init: p}.Intercept(ctx, handlers.Tables{})
 	}
 	return nil
 }

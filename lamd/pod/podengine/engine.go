@@ -117,7 +117,8 @@ func New(cfg Config) (*Engine, error) {
 			Streams: cfg.Streams, Files: job.FilePolicy(p.Spec.Files), Backing: backing, Polled: p.Polled, Log: cfg.Log,
 			Temporary: []string{private}, Own: []string{private}, Scratch: cfg.Scratch, SharedDir: sharedDir, Alone: sharedDir == nil,
 			Undone: cfg.Journal.Undone, Guard: cfg.Journal.Guard, Permit: cfg.permit, ImagesInMemory: images.InMemory(), Started: time.Now(),
-			Identities: identities.Table, PIDs: func(ctx context.Context) (procfs.PIDs, error) { return restart.ReadPIDs(ctx, cfg.Processes) },
+			Identities: identities.Table, Times: identities.Times,
+			PIDs:  func(ctx context.Context) (procfs.PIDs, error) { return restart.ReadPIDs(ctx, cfg.Processes) },
 			Fatal: true, // else they run until pod-init has died too, perhaps without a lease
 		},
 		Unattended: true, Ranks: func() ([]pause.Rank, []pause.External, error) { return listRunning(cfg.Ranks()) }, Init: cfg.Processes.InitPID,

@@ -17,8 +17,8 @@ const FlushSocket = "@lampause-flush"
 // flushWait bounds a flush. The reader acknowledges nothing while a batch job stores a checkpoint.
 const flushWait = time.Second
 
-// ServeFlushes closes each connection to the socket name once the reader has the output so far, until ctx ends. Other
-// users are not served.
+// ServeFlushes answers each connection to the socket name once the reader has the output so far, until ctx ends. The
+// answer has the pipes of rank 0's standard output and error. Other users are not served.
 func (s *Streams) ServeFlushes(ctx context.Context, name string) error {
 	l, err := new(net.ListenConfig).Listen(ctx, "unix", name)
 	if err != nil {
@@ -32,8 +32,21 @@ func (s *Streams) ServeFlushes(ctx context.Context, name string) error {
 		}
 		if control.IsOwn(conn) {
 			s.out.flush(flushWait)
+			s.out.sendPipes(conn)
 		}
 		conn.Close()
+	}
+}
+
+func (o *outputs) sendPipes(conn net.Conn) {
+	var pipes []int
+	for fd := 1; fd <= 2; fd++ {
+		if raw, err := o.rankEnd(0, fd).SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { pipes = append(pipes, int(fd)) }) // fails when the pod ends
+		}
+	}
+	if conn, ok := conn.(*net.UnixConn); ok {
+		_, _, _ = conn.WriteMsgUnix([]byte{0}, unix.UnixRights(pipes...), nil) // the caller has given up
 	}
 }
 

@@ -11,34 +11,21 @@ import (
 	"github.com/lampause/lampause/job"
 )
 
-// largestControl is the size up to which an input may be a control file, which a program polls and its user edits.
-const largestControl = 4096
-
 // Edited names the inputs that were edited in place, in the file tree root. exempt has patterns for job.Exempt.
 func Edited(ctx context.Context, root string, all []Held, exempt []string) (notes []job.Note) {
 	ctx, cancel := context.WithTimeout(ctx, hashTime)
 	defer cancel()
 	for i := range all {
 		r := &all[i]
-		if job.Exempt(r.Path, exempt) {
-			continue
-		}
-		switch edited, proven := r.edited(ctx, root); {
-		case proven && (r.partly || r.Private || r.unread && r.Size > largestControl):
-			notes = append(notes, job.Notef(job.NoteFile, "%s was edited while the job was reading it, so the repeated work may read other bytes (if that is intended, pass --files-exempt)", r.Path))
-		case edited:
-			notes = append(notes, job.Notef(job.NoteDoubt, "%s was written to since the checkpoint; the job reads it as it is now", r.Path))
+		if !job.Exempt(r.Path, exempt) && r.edited(ctx, root) {
+			notes = append(notes, job.Notef(job.NoteFile, "%s was edited while the job had it open, so the repeated work may read other bytes (if that is intended, pass --files-exempt)", r.Path))
 		}
 	}
 	return notes
 }
 
-// Held is an input, and how far the processes had got with it at the epoch.
-type Held struct {
-	image.Input
-	unread bool // it is mapped, or a descriptor has more than a final newline ahead
-	partly bool // such a descriptor has left the start
-}
+// Held is an input that the processes had open or mapped at the epoch.
+type Held struct{ image.Input }
 
 // HeldBy returns the inputs that the processes of m hold themselves and not as a copy.
 func HeldBy(m *image.Manifest) (all []Held) {
@@ -63,46 +50,35 @@ func HeldBy(m *image.Manifest) (all []Held) {
 	}
 	for _, in := range m.Inputs {
 		at := offsets[file{in.Path, in.Ino}]
-		r := Held{
-			Input:  in,
-			unread: slices.ContainsFunc(at, func(n int64) bool { return n < in.Size-1 }),
-			partly: slices.ContainsFunc(at, func(n int64) bool { return n > 0 && n < in.Size-1 }),
-		}
+		partly := slices.ContainsFunc(at, func(n int64) bool { return n > 0 && n < in.Size-1 })
 		// Fortran opens its inputs for writing, too. Other such files are the journal's business.
-		if examined := in.Changed != 0; examined && len(at) > 0 && (!in.Writable || in.Copy != 0 && r.partly) {
-			all = append(all, r)
+		if examined := in.Changed != 0; examined && len(at) > 0 && (!in.Writable || in.Copy != 0 && partly) {
+			all = append(all, Held{in})
 		}
 	}
 	return all
 }
 
-// edited reports whether the bytes that the file had at the epoch may have changed, and whether that is proven.
-// It is read in full until ctx ends.
-func (r *Held) edited(ctx context.Context, root string) (edited, proven bool) {
+// edited reports whether the bytes that the file had at the epoch may have changed. Only the checksum of all of them
+// disproves that, if it can be read until ctx ends.
+func (r *Held) edited(ctx context.Context, root string) bool {
 	var st unix.Stat_t
 	if unix.Stat(root+r.Path, &st) != nil || st.Ino != r.Ino { // the processes keep the old file
-		return false, false
+		return false
 	}
 	askServer := unix.Statx(unix.AT_FDCWD, root+r.Path, unix.AT_STATX_FORCE_SYNC, unix.STATX_BASIC_STATS, &unix.Statx_t{})
 	if askServer != nil || unix.Stat(root+r.Path, &st) != nil || r.SameVersion(&st) {
-		return false, false
+		return false
 	}
-	if st.Size < r.Size {
-		return true, true
+	if st.Size < r.Size || r.Sum == 0 {
+		return true
 	}
 	fd, err := image.OpenPath(root, r.Path, unix.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
-		return true, false
+		return true
 	}
 	f := os.NewFile(uintptr(fd), r.Path)
 	defer func() { _ = f.Close() }() // read only
-	if sample, err := image.SumFile(fd, r.Size, false); err != nil || sample != r.Sample {
-		return true, err == nil
-	}
-	if r.Sum != 0 {
-		if sum, err := new(image.InputSum).Continue(ctx, f, r.Size); err == nil {
-			return sum != r.Sum, sum != r.Sum
-		}
-	}
-	return st.Size == r.Size, false
+	sum, err := new(image.InputSum).Continue(ctx, f, r.Size)
+	return err != nil || sum != r.Sum
 }

@@ -22,7 +22,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// TestEdited: only a change of bytes that the epoch had matters, and it is certain to if the reader was in mid-file.
+// TestEdited: only a change of bytes that the epoch had matters, wherever the reader was.
 func TestEdited(t *testing.T) {
 	for _, c := range []struct {
 		offset int64
@@ -33,7 +33,7 @@ func TestEdited(t *testing.T) {
 		{2, "abcdefgh", nil},
 		{2, "abcXef", []job.NoteKind{job.NoteFile}},
 		{2, "abc", []job.NoteKind{job.NoteFile}},
-		{6, "abcXef", []job.NoteKind{job.NoteDoubt}},
+		{6, "abcXef", []job.NoteKind{job.NoteFile}},
 	} {
 		path := filepath.Join(t.TempDir(), "input")
 		must(t, os.WriteFile(path, []byte("abcdef"), 0o600))

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
@@ -23,7 +21,7 @@ import (
 func (s *Epoch) Process(ctx context.Context, p *tree.Process, im *image.Process, describe func([]procfs.Map) error, obs *tree.Obstacles, times timing.Parts) (*Copy, error) {
 	c := s.procs[slices.IndexFunc(s.procs, func(c *Copy) bool { return c.of.Process == p })]
 	q, begin := c.of, time.Now()
-	q.chooseTracking(ctx)
+	q.chooseTracking()
 	maps, err := q.maps()
 	if err == nil {
 		err = describe(maps)
@@ -43,7 +41,7 @@ func (s *Epoch) Process(ctx context.Context, p *tree.Process, im *image.Process,
 		return nil, err
 	}
 	q.track(ctx, maps)
-	found, err := q.scan(im, true)
+	found, err := q.scan(ctx, im, true)
 	times["scan"] = timing.MS(time.Since(begin))
 	if err != nil {
 		return nil, err
@@ -52,12 +50,14 @@ func (s *Epoch) Process(ctx context.Context, p *tree.Process, im *image.Process,
 	if c.unkept, err = wishes.Unkept(q.PID, maps, q.Frozen.ReadMem); err != nil {
 		return nil, err
 	}
-	c.unkept = kernel.Intersect(c.unkept, kernel.Joined(rangesOf(im, nil)))
+	// getrandom(3) keeps its state in MAP_DROPPABLE pages, which may vanish at any time. It must not repeat itself.
+	droppable := rangesOf(im, func(v *image.Mapping) bool { return slices.Contains(v.Advice, "dp") })
+	c.unkept = kernel.Intersect(kernel.Joined(append(c.unkept, droppable...)), kernel.Joined(rangesOf(im, nil)))
 	found.present = kernel.Subtract(found.present, c.unkept)
 	if s.still {
 		c.setAside(im, found)
 	}
-	c.runs, c.scan = found.present, q.lastScan().scan
+	c.runs, c.taken = found.present, q.lastScan()
 	if s.forks {
 		c.unforkable = s.tryFork(ctx, c)
 	}
@@ -70,7 +70,6 @@ func (s *Epoch) Process(ctx context.Context, p *tree.Process, im *image.Process,
 
 // classify finds the mappings that cannot be copied or forked in the usual way.
 func (c *Copy) classify(im *image.Process) {
-	c.forced = rangesOf(im, func(v *image.Mapping) bool { return v.Prot&unix.PROT_READ == 0 })
 	c.apart = kernel.Joined(rangesOf(im, func(v *image.Mapping) bool { return slices.Contains(v.Advice, "dc") || slices.Contains(v.Advice, "wf") }))
 	c.of.orphaned = nil
 	for i := range im.Maps {

@@ -39,8 +39,6 @@ type Copy struct {
 	im      *image.Process
 	threads int
 	times   timing.Parts // parts of the capture, in ms
-	// forced are parts of private mappings that the process may not read.
-	forced []kernel.Range
 	// unkept is private memory that the program has excluded from checkpoints.
 	unkept []kernel.Range
 
@@ -160,7 +158,7 @@ func (c *Copy) Unwritten(before *Copy) []kernel.Range {
 	if before.of != c.of || c.scan == 0 {
 		return nil
 	}
-	written, known := c.of.tracker.since(before.scan)
+	written, known := before.listWritten()
 	if !known {
 		return nil
 	}

@@ -47,7 +47,8 @@ func (s *Epoch) tryFork(ctx context.Context, c *Copy) (why string) {
 // forkSource returns the source for the pages that child has inherited. It owns child.
 func (c *Copy) forkSource(child *ptrace.Frozen, inherited []kernel.Range) *source {
 	q, src, release := c.of, &source{readers: sourceReaders()}, c.of.KeepTracer()
-	src.read = func(r kernel.Range, dst []byte) error { return child.ReadForce(r.Start, dst) }
+	read := c.sums.checkReads(readEach(func(r kernel.Range, dst []byte) error { return child.ReadForce(r.Start, dst) }))
+	src.read = func(r kernel.Range, dst []byte) error { return read([][]byte{dst}, []kernel.Range{r}) }
 	src.check = func() error {
 		err := checkInherited(child, inherited)
 		q.stale.Store(err != nil)

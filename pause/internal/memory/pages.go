@@ -25,6 +25,13 @@ const (
 type taken struct {
 	scan int // number of the scan; 0 when that is not known
 	of   *space
+	sums *pageSums // of that scan; may be nil
+}
+
+// listWritten returns the pages that may differ between what was taken and the last scan; ok is false when that is not known.
+func (t taken) listWritten() (list []kernel.Range, ok bool) {
+	list, ok = t.of.tracker.since(t.scan)
+	return kernel.Joined(append(list, t.sums.listMisread()...)), ok
 }
 
 // spread runs fn for 0..n-1 on up to workers goroutines, until the first error.

@@ -48,6 +48,8 @@ type Pool struct {
 	collapses sync.WaitGroup
 	hurry     *signal // ends their pauses
 
+	sumBuffers sumBuffers
+
 	mu      sync.Mutex // guards the fields below while ranks are worked on in parallel
 	spaces  map[*tree.Process]*space
 	spares  map[owner]*ramCopy // for the next epoch
@@ -59,7 +61,7 @@ type Pool struct {
 // NewPool returns an empty pool for the processes of t.
 func NewPool(t *tree.Tree, o Options) *Pool {
 	g := &Pool{Options: o, tree: t, available: o.Available, gauge: &gauge{FS: o.FS, polled: polled{PolledLimit: o.Polled}}, spaces: map[*tree.Process]*space{}, spares: map[owner]*ramCopy{}}
-	if g.hurry = newSignal(); o.FS == nil {
+	if g.hurry, g.sumBuffers = newSignal(), newSumBuffers(); o.FS == nil {
 		g.gauge.FS = os.DirFS("/")
 	}
 	if o.Available == nil {

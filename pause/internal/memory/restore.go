@@ -52,7 +52,7 @@ func (g *Pool) Restore(ctx context.Context, p *tree.Process, im *image.Process, 
 	if err := q.findOrphaned(im); err != nil {
 		return nil, err
 	}
-	live, err := q.scan(im, false)
+	live, err := q.scan(ctx, im, false)
 	if err != nil {
 		return nil, err
 	}
@@ -125,8 +125,11 @@ func (q *space) findOrphaned(im *image.Process) error {
 // written since the epoch, or not there.
 func (q *space) changed(c *Copy, live *scanned) []kernel.Range {
 	kept := c.runs
-	written, ok := q.tracker.since(c.scan)
-	if !ok || c.of != q { // the scans may be those of another tracker
+	if c.of != q { // the scans are those of another tracker
+		return kept
+	}
+	written, ok := c.listWritten()
+	if !ok {
 		return kept
 	}
 	written = kernel.Joined(append(written, live.written...))

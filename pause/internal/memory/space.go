@@ -5,6 +5,8 @@ import (
 	"sort"
 	"sync/atomic"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/procfs"
@@ -16,9 +18,10 @@ import (
 // space is the address space of a process.
 type space struct {
 	*tree.Process
-	tracker tracker
-	flags   map[mapKey][]string // VmFlags that were read before
-	flagged struct {
+	tracker    tracker
+	sumBuffers sumBuffers          // of the pool
+	flags      map[mapKey][]string // VmFlags that were read before
+	flagged    struct {
 		from *procfs.Map  // the first of ptrace.KnownMaps, by which that list is recognised
 		list []procfs.Map // the result of maps for it
 	}
@@ -42,7 +45,7 @@ func (g *Pool) space(q *tree.Process) *space {
 	if q == nil || g.spaces[q] != nil {
 		return g.spaces[q]
 	}
-	s := &space{Process: q, tracker: tracker{fd: -1, off: g.Options.NoTracking}}
+	s := &space{Process: q, tracker: tracker{fd: -1, off: g.Options.NoTracking}, sumBuffers: g.sumBuffers}
 	g.spaces[q] = s
 	q.OnForget(func() {
 		s.endCollapse()
@@ -87,7 +90,7 @@ func (q *space) maps() ([]procfs.Map, error) {
 }
 
 func (q *space) withFlags(list []procfs.Map) (_ []procfs.Map, err error) {
-	if q.stale.Swap(false) || q.tracker.hashes != nil { // which read all memory anyway
+	if q.stale.Swap(false) || q.tracker.bySums { // which reads all memory anyway
 		q.flags = nil
 	}
 	known := true
@@ -130,10 +133,15 @@ func rangesOf(p *image.Process, match func(*image.Mapping) bool) (out []kernel.R
 	return out
 }
 
+// unreadable returns the private mappings of p that it may not read itself.
+func unreadable(p *image.Process) []kernel.Range {
+	return rangesOf(p, func(v *image.Mapping) bool { return v.Prot&unix.PROT_READ == 0 })
+}
+
 // lastScan returns the origin of a copy of what the last scan found.
 func (q *space) lastScan() taken {
 	if !q.tracker.on() {
 		return taken{of: q}
 	}
-	return taken{scan: q.tracker.seq, of: q}
+	return taken{scan: q.tracker.seq, of: q, sums: q.tracker.sums}
 }

@@ -224,18 +224,19 @@ func (st *staging) layOut(ctx context.Context, unchanged []kernel.Range) error {
 	return nil
 }
 
-// frozenReader returns the function that reads pages of list from the frozen process of c.
+// frozenReader returns the function that reads pages of list from the frozen process, which may not read
+// those in closed itself.
 //
 // It uses /proc/PID/mem for memory that the process itself may not read or that it shares with a fork.
 // process_vm_readv(2) is faster, but it pins pages, and before the kernel pins a page that forks share it makes a
 // private copy, which stays (measured on 6.18: as much memory again for each process).
-func (c *Copy) frozenReader(list []kernel.Range) (ReadPages, error) {
-	forced, err := c.of.sharedPages(list)
+func (q *space) frozenReader(list, closed []kernel.Range) (ReadPages, error) {
+	forced, err := q.sharedPages(list)
 	if err != nil {
 		return nil, err
 	}
-	f := c.of.Frozen
-	forced = kernel.Joined(append(forced, c.forced...))
+	f := q.Frozen
+	forced = kernel.Joined(append(forced, closed...))
 	throughFile := readEach(func(r kernel.Range, dst []byte) error { return f.ReadForce(r.Start, dst) })
 	return func(local [][]byte, remote []kernel.Range) error {
 		if slices.ContainsFunc(remote, func(r kernel.Range) bool { return touches(forced, r) }) {
@@ -255,4 +256,10 @@ func readEach(read func(kernel.Range, []byte) error) ReadPages {
 		}
 		return nil
 	}
+}
+
+// frozenReader returns the function that reads pages of list from the frozen process of c.
+func (c *Copy) frozenReader(list []kernel.Range) (ReadPages, error) {
+	read, err := c.of.frozenReader(list, unreadable(c.im))
+	return c.sums.checkReads(read), err
 }

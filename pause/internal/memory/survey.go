@@ -3,10 +3,8 @@ package memory
 import (
 	"context"
 	"errors"
-	"hash/maphash"
 	"os"
 	"slices"
-	"sync"
 
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
@@ -19,50 +17,29 @@ import (
 type Bulk struct {
 	taken
 	Present []kernel.Range
-	soft    bool // writes are tracked by soft-dirty bits
-
-	// The rest is for a survey by soft-dirty bits.
-	layout   layout
-	seed     maphash.Seed
-	mu       sync.Mutex     // guards doubtful
-	doubtful []kernel.Range // pages that Read may have got wrong although no scan finds them written
 }
 
 // ReadPages reads ranges of a process; local has a buffer for each.
 type ReadPages func(local [][]byte, remote []kernel.Range) error
 
 // Read calls read for pages of a process that may have run since the scan. If they are not as they were then, the
-// next bulk does not have them among Same. b may be nil, and so may pagemap, which is that of the process.
+// next bulk does not have them among Same. b may be nil.
 //
 // Expected errors: those of read.
-func (b *Bulk) Read(sys *kernel.Sys, pagemap *os.File, read ReadPages, local [][]byte, remote []kernel.Range) error {
-	if b == nil || !b.soft {
-		return read(local, remote)
+func (b *Bulk) Read(read ReadPages, local [][]byte, remote []kernel.Range) error {
+	if b != nil {
+		read = b.sums.checkReads(read)
 	}
-	probe := func(addr uint64, page []byte) bool {
-		one := []kernel.Range{{Start: addr, End: addr + pageSize}}
-		if pagemap == nil || read([][]byte{page}, one) != nil {
-			return false
-		}
-		clean, err := sys.PagemapRead(pagemap, b.of.PID, one, isClean)
-		return err == nil && len(clean) > 0
-	}
-	doubtful, err := b.layout.readRunning(read, probe, b.seed, local, remote)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.doubtful = append(b.doubtful, doubtful...)
-	return err
+	return read(local, remote)
 }
 
 // Rewritten reports whether the running process has written all pages of list since the survey, or counts as
-// having done so. It is a hint, and changes no mark. pagemap is that of the process.
+// having done so. Sums cannot tell. It is a hint, and changes no mark. pagemap is that of the process.
 func (b *Bulk) Rewritten(sys *kernel.Sys, pagemap *os.File, list []kernel.Range) bool {
-	clean, err := sys.PagemapRead(pagemap, b.of.PID, list, func(e uint64) bool {
-		if b.soft {
-			return e&kernel.EntrySoftDirty == 0
-		}
-		return e&kernel.EntryProtected != 0
-	})
+	if b.sums != nil {
+		return false
+	}
+	clean, err := sys.PagemapRead(pagemap, b.of.PID, list, func(e uint64) bool { return e&kernel.EntryProtected != 0 })
 	return err == nil && len(clean) == 0
 }
 
@@ -72,13 +49,11 @@ func (b *Bulk) Same(before *Bulk) []kernel.Range {
 	if before == nil || before.of != b.of || b.of == nil || b.scan == 0 {
 		return nil
 	}
-	written, known := b.of.tracker.since(before.scan)
+	written, known := before.listWritten()
 	if !known {
 		return nil
 	}
-	before.mu.Lock()
-	defer before.mu.Unlock()
-	return kernel.Subtract(kernel.Intersect(b.Present, before.Present), kernel.Joined(append(written, before.doubtful...)))
+	return kernel.Subtract(kernel.Intersect(b.Present, before.Present), written)
 }
 
 // Bulk returns the bulk that c stands for.
@@ -106,7 +81,7 @@ func (c *Copy) setAside(im *image.Process, found *scanned) {
 // im.Maps. Call it on the thread of p's tracer.
 func (g *Pool) Survey(ctx context.Context, p *tree.Process, im *image.Process, describe func([]procfs.Map) error) (*Bulk, error) {
 	q := g.space(p)
-	q.chooseTracking(ctx)
+	q.chooseTracking()
 	maps, err := q.maps()
 	if err != nil {
 		return nil, err
@@ -116,18 +91,12 @@ func (g *Pool) Survey(ctx context.Context, p *tree.Process, im *image.Process, d
 	}
 	(&Copy{taken: taken{of: q}}).classify(im)
 	q.track(ctx, maps)
-	hashes := q.tracker.hashes // they would not describe pages that are read while the process runs
-	q.tracker.hashes = nil
 	q.tracker.moving = true
-	defer func() { q.tracker.hashes, q.tracker.moving = hashes, false }()
+	defer func() { q.tracker.moving = false }()
 	q.tracker.armed, q.tracker.rest, q.tracker.rewrites = false, 0, false // what it wrote in a whole interval says nothing about the next seconds
-	found, err := q.scan(im, true)
+	found, err := q.scan(ctx, im, true)
 	if err != nil {
 		return nil, err
 	}
-	b := &Bulk{taken: q.lastScan(), Present: kernel.Intersect(found.present, anonmem.Ranges(im.Maps))}
-	if soft := q.tracker.soft; soft != nil {
-		b.soft, b.layout, b.seed = true, soft.layout, soft.seed
-	}
-	return b, nil
+	return &Bulk{taken: q.lastScan(), Present: kernel.Intersect(found.present, anonmem.Ranges(im.Maps))}, nil
 }

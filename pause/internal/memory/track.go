@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -12,24 +13,25 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
+	"github.com/lampause/lampause/process"
 	"github.com/lampause/lampause/process/anonmem"
 	"github.com/lampause/lampause/process/placement"
 )
 
 // tracker tracks the dirty pages of a process. The kernel write-protects the pages through a
 // userfaultfd (WP_ASYNC): the first write to a page costs the program a fault of about 1 us and is
-// recorded; no handler is woken. Kernels without that have soft-dirty bits, at the same cost.
+// recorded; no handler is woken. Without that, pages are compared by their sums.
 //
 // Scans are numbered. dirty[s] are the pages written between the scans s-1 and
 // s; what is not known counts as written.
 type tracker struct {
-	fd     int         // userfaultfd of the process, ours; -1 without
-	soft   *softDirty  // instead of fd; nil without
-	hashes *pageHashes // instead of both; nil without
+	fd     int       // userfaultfd of the process, ours; -1 without
+	bySums bool      // instead of fd
+	sums   *pageSums // of the last numbered scan; nil unless that has armed a tracker bySums
 	off    bool
 	seq    int
 	dirty  map[int][]kernel.Range
-	armed  bool // the last scan write-protected what it found
+	armed  bool // the last scan write-protected or summed what it found
 	moving bool // the scan is for a move, which protects huge pages too
 	rest   int  // checkpoints until arming is tried again
 	// restored says that a rollback has written pages since the last numbered scan. They are not the program's habit.
@@ -41,10 +43,20 @@ type tracker struct {
 }
 
 // on reports whether writes are tracked.
-func (t *tracker) on() bool { return t.fd >= 0 || t.soft != nil || t.hashes != nil }
+func (t *tracker) on() bool { return t.fd >= 0 || t.bySums }
 
 // idle reports whether the last scan has left the pages unprotected, although they could be tracked.
-func (t *tracker) idle() bool { return !t.armed && (t.fd >= 0 || t.soft != nil) }
+func (t *tracker) idle() bool { return !t.armed && t.on() }
+
+// chooseTracking selects sums where a userfaultfd cannot track writes.
+//
+// A mapping that is registered with a userfaultfd never merges with one that is made later, and mremap(2) then
+// refuses the two. So a program that calls it gets sums, too.
+func (q *space) chooseTracking() {
+	if t := &q.tracker; !t.off && !t.on() {
+		t.bySums = !kernel.PagemapScan.Available() || process.CallsMremap(q.PID)
+	}
+}
 
 // record numbers a scan.
 func (t *tracker) record(written []kernel.Range) {
@@ -89,16 +101,13 @@ func (q *space) closeTracker() {
 	if t.fd >= 0 {
 		_ = unix.Close(t.fd) // the kernel forgets its marks
 	}
-	if t.soft != nil {
-		t.soft.swap.close()
-	}
 	*t = tracker{fd: -1, seq: t.seq + 1, off: t.off}
 	q.flags = nil
 }
 
 // scan finds the present and the written pages of the private mappings, which are those of im. With
 // mark, what it found is protected again, and the scan gets a number.
-func (q *space) scan(im *image.Process, mark bool) (*scanned, error) {
+func (q *space) scan(ctx context.Context, im *image.Process, mark bool) (*scanned, error) {
 	q.endCollapse()
 	private := rangesOf(im, nil)
 	pm, err := q.pagemap()
@@ -115,11 +124,8 @@ func (q *space) scan(im *image.Process, mark bool) (*scanned, error) {
 	unmarked := kernel.Subtract(kernel.Intersect(kernel.Joined(q.orphaned), private), s.present)
 	s.present = kernel.Intersect(kernel.Joined(append(s.present, unmarked...)), private)
 	q.huge.note(s)
-	if t.soft != nil {
-		return s, q.scanSoftDirty(pm, s, mark)
-	}
-	if t.hashes != nil {
-		return s, q.scanHashes(s, mark)
+	if t.bySums {
+		return s, q.scanSums(ctx, im, s, mark)
 	}
 	s.written = kernel.Intersect(kernel.Joined(slices.Concat(s.written, unmarked, t.untracked)), s.present)
 	if mark && t.fd >= 0 {

@@ -42,7 +42,7 @@ func TestMovedPages(t *testing.T) {
 	})
 	want := int64(0)
 	for n := 0; ctx.Err() == nil; n++ {
-		s, err := q.scan(im, false)
+		s, err := q.scan(t.Context(), im, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -104,7 +104,7 @@ func TestChangedOfAnotherLook(t *testing.T) {
 		of   *space
 		want int64
 	}{{q, 0}, {&space{}, 4 * pageSize}} {
-		if got := kernel.Total(q.changed(&Copy{taken: taken{3, c.of}, runs: kept}, &scanned{present: kept})); got != c.want {
+		if got := kernel.Total(q.changed(&Copy{taken: taken{scan: 3, of: c.of}, runs: kept}, &scanned{present: kept})); got != c.want {
 			t.Errorf("%d bytes are put back, want %d", got, c.want)
 		}
 	}
@@ -125,12 +125,12 @@ func TestGuardsOnOlderKernels(t *testing.T) {
 	p.tell(unix.SIGUSR1)
 	p.tell(unix.SIGUSR2)
 	q, im := p.pool.space(p.freeze()), p.layout()
-	want, err := q.scan(im, false)
+	want, err := q.scan(t.Context(), im, false)
 	if err != nil {
 		t.Fatal(err)
 	}
 	old.Store(true)
-	if got, err := q.scan(im, false); err != nil || !reflect.DeepEqual(got, want) {
+	if got, err := q.scan(t.Context(), im, false); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("before Linux 6.16 a scan finds %x, %v; want %x", got, err, want)
 	}
 }

@@ -18,7 +18,7 @@ import (
 // as far as the kernel can. maps are its mappings, with flags.
 func (q *space) track(ctx context.Context, maps []procfs.Map) {
 	t := &q.tracker
-	if t.off || t.soft != nil || t.hashes != nil {
+	if t.off || t.bySums {
 		return
 	}
 	opened := t.fd >= 0 // otherwise a registration is somebody else's

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lampause/lampause/internal/files/fileid"
 	"github.com/lampause/lampause/internal/kernel/procfs"
+	"github.com/lampause/lampause/internal/kernel/tasktime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
@@ -33,7 +34,10 @@ type Options struct {
 	SharedPaths map[fdkind.FileKey]string // see fdtable.Sharing
 	Alone       bool
 
+	CountHidden func(path string) uint64 // as HiddenLinks of pause.Config; not nil
+
 	Identities func() (*fileid.Table, error)
+	Times      func() (tasktime.Table, error)
 	PIDs       func(context.Context) (procfs.PIDs, error)
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/lampause/lampause/image"
 	"github.com/lampause/lampause/internal/files/fileid"
 	"github.com/lampause/lampause/internal/files/syspath"
+	"github.com/lampause/lampause/internal/kernel/tasktime"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/pause/internal/fdtable"
 	"github.com/lampause/lampause/pause/internal/memory"
@@ -74,7 +75,7 @@ func (pc *podCapture) run(ctx context.Context, procs []*tree.Process, times timi
 	}
 	pc.snap.describe(pc.files)
 	pc.snap.identifyDirs()
-	if err := pc.recordIdentities(); err != nil {
+	if err := errors.Join(pc.recordIdentities(), pc.recordTimes()); err != nil {
 		return err
 	}
 	return pc.checkRoots()
@@ -103,6 +104,25 @@ func (pc *podCapture) recordIdentities() error {
 		r.SetTable(s.Root(), table)
 	}
 	s.Shared.Identities = new(r.Record)
+	return err
+}
+
+// recordTimes stores the CPU times and start times that the processes see.
+func (pc *podCapture) recordTimes() (err error) {
+	var shown tasktime.Table
+	if pc.cfg.Times != nil {
+		if shown, err = pc.cfg.Times(); err != nil {
+			return err
+		}
+	}
+	var pids []int
+	for _, c := range pc.snap.Procs {
+		pids = append(pids, c.Image.PID)
+		for _, z := range c.Image.Zombies {
+			pids = append(pids, z.PID)
+		}
+	}
+	pc.snap.Shared.Times, err = shown.Read(tasktime.Proc(pc.snap.Root()+"/proc"), pids)
 	return err
 }
 

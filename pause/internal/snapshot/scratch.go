@@ -1,11 +1,13 @@
 package snapshot
 
 import (
-	"bytes"
 	"context"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+
+	"github.com/lampause/lampause/internal/files/unmapped"
 
 	"golang.org/x/sys/unix"
 
@@ -54,24 +56,56 @@ func (pc *podCapture) describeScratch(root string, at *image.Place, st *unix.Sta
 		return
 	}
 	at.Created, at.Times = created, &[2]int64{st.Atim.Nano(), st.Mtim.Nano()}
-	var names [1024]byte
-	if n, err := unix.Llistxattr(root+at.Path, names[:]); err == nil && bytes.Contains(names[:n], []byte("user.")) {
-		pc.cfg.Scratch.Warn(at.Path, "extended attributes are not stored")
+	if kind == unix.S_IFREG && st.Nlink > 1 {
+		at.Links = st.Nlink - pc.cfg.CountHidden(root+at.Path)
+	}
+	var err error
+	if at.Attributes, err = readAttributes(root + at.Path); err != nil {
+		at.Lacks = "its extended attributes cannot be read"
 	}
 	switch {
 	case kind == unix.S_IFCHR, kind == unix.S_IFBLK:
-		pc.cfg.Scratch.Warn(at.Path, "it is a device")
+		at.Lacks = "it is a device"
+	case kind == unix.S_IFDIR && unix.Faccessat(unix.AT_FDCWD, root+at.Path, unix.R_OK, unix.AT_EACCESS) != nil && int(st.Uid) != os.Geteuid():
+		at.Lacks = "it cannot be listed"
 	case kind == unix.S_IFDIR && created:
 		entries, err := os.ReadDir(root + at.Path)
 		at.Whole = err == nil && !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !pc.scratch[at.Path+"/"+e.Name()] })
 	case kind != unix.S_IFREG, pc.byKey[key] != 0:
 	case leased:
-		pc.cfg.Scratch.Warn(at.Path, "the job has a lease on it")
+		at.Lacks = "the job has a lease on it"
 	case int(st.Uid) != os.Geteuid() && unix.Faccessat(unix.AT_FDCWD, root+at.Path, unix.R_OK, unix.AT_EACCESS) != nil:
-		pc.cfg.Scratch.Warn(at.Path, "it cannot be read")
+		at.Lacks = "it cannot be read"
 	default:
 		at.Size, at.Data = st.Size, pc.snap.Scratch.Add(root, at.Path, st, pc.writing[key])
 	}
+	if at.Lacks != "" {
+		pc.cfg.Scratch.Warn(at.Path, at.Lacks)
+	}
+}
+
+// readAttributes returns the extended attributes that a user can give to a file.
+func readAttributes(path string) (all map[string][]byte, err error) {
+	size, _ := unix.Llistxattr(path, nil) // the file system has none
+	if size <= 0 {
+		return nil, nil
+	}
+	names := make([]byte, size)
+	if size, err = unix.Llistxattr(path, names); err != nil {
+		return nil, err
+	}
+	for name := range strings.SplitSeq(string(names[:size]), "\x00") {
+		if !strings.HasPrefix(name, "user.") {
+			continue
+		}
+		if all == nil {
+			all = map[string][]byte{}
+		}
+		if all[name], err = unmapped.Getxattr(path, name); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
 }
 
 // isPlainScratch reports whether an open file below /dev/shm is stored like a closed one, not as shared memory.

@@ -74,6 +74,8 @@ type version struct {
 	By    author `json:"by"`
 	Step  string `json:"step,omitempty"` // of the program
 	Sum   string `json:"sum,omitempty"`  // names the copy; "" if there is none
+	// Racy says that the file may have been written again within the second of its time, where times are whole seconds.
+	Racy bool `json:"racy,omitempty"`
 }
 
 // file is the history of a path.

@@ -82,13 +82,19 @@ func (c *change) matters() bool {
 	if c.lost && !v.exists() && v.Step != c.step { // written again since an earlier step
 		return true
 	}
-	// Where times are whole seconds, a small file may have changed within one.
-	return !c.now.same(v.state) || c.now.regular() && v.Modified%1e9 == 0 && v.Sum != "" && v.Size <= tailSize && sumOf(c.path, v.Size) != v.Sum
+	if !c.now.same(v.state) {
+		return true
+	}
+	if !v.isCoarse() || v.Sum == "" || v.Size > tailSize && !v.Racy {
+		return false
+	}
+	v.Racy = c.now.isRacy()
+	return sumOf(c.path, v.Size) != v.Sum
 }
 
 // add records a change.
 func (h *History) add(c change, by author) *file {
-	f, v := c.file, version{state: c.now, Event: h.rec.Event, By: by, Step: c.step}
+	f, v := c.file, version{state: c.now, Event: h.rec.Event, By: by, Step: c.step, Racy: c.now.isRacy()}
 	if f == nil {
 		f = &file{Path: []byte(c.path)}
 		if by == byOthers && len(h.rec.Foreign) < maxFiles {

@@ -46,9 +46,9 @@ func (h *History) restore(ctx context.Context, f *file, v *version) {
 	now, err := examine(path)
 	switch {
 	case err != nil:
-	case now.same(v.state):
+	case now.same(v.state) && (!f.isAmbiguous(v) || v.isPrefixOf(path, now)):
 		return
-	case v.matches(path, now):
+	case !now.same(v.state) && v.matches(path, now):
 		if v == f.latest() && v.By != byOthers && (f.writtenBy(byProgram) || f.Pin != nil) {
 			err = h.install(ctx, f, v, now) // for its inode and time
 		}
@@ -65,6 +65,11 @@ func (h *History) restore(ctx context.Context, f *file, v *version) {
 	if err != nil {
 		h.conflict(path, "cannot be put back: "+err.Error())
 	}
+}
+
+// isAmbiguous reports whether another version has other contents, and yet the same state as v.
+func (f *file) isAmbiguous(v *version) bool {
+	return v.isCoarse() && slices.ContainsFunc(f.Versions, func(o version) bool { return o.same(v.state) && o.Sum != v.Sum })
 }
 
 // mayReplace decides about a file whose contents are not those of v.

@@ -39,6 +39,14 @@ func (s state) exists() bool  { return s.Mode != 0 }
 func (s state) regular() bool { return s.kind() == unix.S_IFREG }
 func (s state) dir() bool     { return s.kind() == unix.S_IFDIR }
 
+// isCoarse reports whether s is of a file whose time has no fraction of a second, as on Lustre and BeeGFS.
+func (s state) isCoarse() bool { return s.regular() && s.Modified%1e9 == 0 }
+
+// isRacy reports whether such a file can still be written without a change of its time.
+func (s state) isRacy() bool {
+	return s.isCoarse() && time.Since(time.Unix(0, s.changed)) < 2*time.Second
+}
+
 // same reports whether nothing but permissions can have changed. All directories are the same.
 func (s state) same(t state) bool {
 	return s.kind() == t.kind() && bytes.Equal(s.Target, t.Target) &&

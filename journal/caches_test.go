@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/internal/kernel/procfs"
-	"github.com/lampause/lampause/journal/internal/record"
 )
 
 func TestTemporaryFileOfACacheComesBack(t *testing.T) {
@@ -24,20 +23,15 @@ func TestTemporaryFileOfACacheComesBack(t *testing.T) {
 				own, cache := following(t, filepath.Join(t.TempDir(), ".cache"))
 				if inHome {
 					cache.dir = own.at(".cache").Name
-					own.j.Config.Exempt = []string{cache.dir}
-					own.j.Env.Exempt = own.j.Config.Exempt
 				}
 				part := cache.at("tmp/part").Name
-				own.ok(errors.Join(os.MkdirAll(filepath.Dir(part), 0o755), os.WriteFile(cache.at("evicted").Name, []byte("old"), 0o644)))
+				own.ok(os.MkdirAll(filepath.Dir(part), 0o755))
 				f, err := os.Create(part)
 				own.ok(err)
 				_, err = f.WriteString("half")
 				own.begin(1, Writer{File: procfs.OwnFD(int(f.Fd())), Update: true})
 				own.ok(errors.Join(err, f.Close()))
 				for _, claim := range []string{"a", "b"} { // the second time without a beginning, as after a restart
-					if err := own.j.Unlink(cache.at("evicted"), 0); !errors.Is(err, record.ErrOutside) {
-						t.Errorf("another file of the cache is recorded: %v", err)
-					}
 					finish(own, cache)
 					if found, err := Conflicts(own.j.Config, 1); err != nil || len(found) > 0 || !own.j.Pending(1, part) {
 						t.Errorf("conflicts %v, %v; or it is not pending", found, err)

@@ -1,4 +1,4 @@
-# The tests of write tracking, with soft-dirty bits, huge pages, KSM and swap. Before Linux 5.13 only
+# The tests of write tracking, by sums, with huge pages, KSM and swap. Before Linux 5.13 only
 # programs without restartable sequences can be checkpointed.
 mkdir job && cd job
 export LAM_TEST_CHURN=/bin/churn LAM_TEST_SWAPOFF=/run/swapoff
