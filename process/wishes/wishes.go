@@ -122,8 +122,8 @@ func (p *Programs) Prepare(ctx context.Context) error {
 	}
 	r := &Refusal{}
 	for _, g := range p.pages {
-		if !g.until(ctx, atInside, func(n uint32) bool { return n == 0 }) {
-			r.add(g, "", "is in a critical section")
+		if reached, stopped := g.until(ctx, atInside, func(n uint32) bool { return n == 0 }); !reached {
+			r.addLate(g, "", "is in a critical section", stopped)
 		}
 	}
 	if err := r.err(); err != nil {
@@ -205,9 +205,8 @@ func (p *Programs) answers(ctx context.Context, late string) error {
 			continue
 		}
 		order := g.mem.Load(atOrder)
-		if !g.until(ctx, atDone, func(n uint32) bool { return n == order }) {
-			r.add(g, g.callback(), late)
-			r.Objections[len(r.Objections)-1].Stopped = ptrace.GroupStopped(g.pid)
+		if reached, stopped := g.until(ctx, atDone, func(n uint32) bool { return n == order }); !reached {
+			r.addLate(g, g.callback(), late, stopped)
 		} else if n := int32(g.mem.Load(atStatus)); n != 0 && g.order != 0 { //nolint:gosec // signed there
 			r.add(g, g.callback(), fmt.Sprintf("failed: it returned %d", n))
 		}
@@ -215,11 +214,13 @@ func (p *Programs) answers(ctx context.Context, late string) error {
 	return r.err()
 }
 
-func (r *Refusal) add(g *page, callback, why string) {
-	if ptrace.GroupStopped(g.pid) {
+func (r *Refusal) add(g *page, callback, why string) { r.addLate(g, callback, why, false) }
+
+func (r *Refusal) addLate(g *page, callback, why string, stopped bool) {
+	if stopped {
 		why += ", as the process is stopped"
 	}
-	r.Objections = append(r.Objections, Objection{PID: g.pid, Program: nameOf(g.pid), Callback: callback, Why: why})
+	r.Objections = append(r.Objections, Objection{PID: g.pid, Program: nameOf(g.pid), Callback: callback, Why: why, Stopped: stopped})
 }
 
 // err returns r, or nil if it has no objections.
@@ -234,16 +235,17 @@ func (r *Refusal) err() error {
 const slice = 50 * time.Millisecond
 
 // until waits for a word to have a wanted value, and reports whether it has. The word no longer
-// matters once the process has ended; a stopped process is not waited for. It is progress if the
-// process has fewer descriptors than ever in this wait: --fabric closes one for each of thousands of peers.
-func (p *page) until(ctx context.Context, at int, wanted func(uint32) bool) bool {
+// matters once the process has ended. A stopped process is not waited for; it may have gone on when until returns.
+// It is progress if the process has fewer descriptors than ever in this wait: --fabric closes one for each of
+// thousands of peers.
+func (p *page) until(ctx context.Context, at int, wanted func(uint32) bool) (reached, stopped bool) {
 	const countEvery = 10 // slices
 	fewest := math.MaxInt
 	for i := 1; ; i++ {
 		n := p.mem.Load(at)
 		if wanted(n) || ptrace.Ended(p.pid) {
 			progress.Made()
-			return true
+			return true, false
 		}
 		if i%countEvery == 0 {
 			if fds, err := procfs.FDs(p.pid); err == nil && len(fds) < fewest {
@@ -253,8 +255,8 @@ func (p *page) until(ctx context.Context, at int, wanted func(uint32) bool) bool
 				fewest = len(fds)
 			}
 		}
-		if ctx.Err() != nil || ptrace.GroupStopped(p.pid) {
-			return wanted(p.mem.Load(at))
+		if stopped = ptrace.GroupStopped(p.pid); stopped || ctx.Err() != nil {
+			return wanted(p.mem.Load(at)), stopped
 		}
 		p.mem.Wait(at, n, slice)
 	}
