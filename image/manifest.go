@@ -54,7 +54,8 @@ type Manifest struct {
 	Identities *fileid.Record `json:"identities,omitempty"` // of files; nil in older images
 	Times      tasktime.Table `json:"times,omitempty"`      // as the processes saw them; likewise
 
-	NextPID int `json:"next_pid,omitempty"` // where the pid namespace went on giving out ids; 0: not known
+	NextPID   int   `json:"next_pid,omitempty"`   // where the pid namespace went on giving out ids; 0: not known
+	EndedPIDs []int `json:"ended_pids,omitempty"` // of the processes that had ended last
 }
 
 // MayLackPages reports whether a release up to 0.2 has written the image with write protection, from Linux 6.7 on.

@@ -17,12 +17,22 @@ const (
 	pidSeedVar = "LAM_PID_SEED"
 )
 
-// PIDs says which process ids the ranks of a job get in their pid namespaces. Programs name files after their ids, so
-// jobs that share a directory need different ones. PIDs are drawn once and stored: every start of a job has the same.
-// The jobs of releases up to 2683f688 have the zero value, which begins at FirstPID and fits every machine.
+// PIDs says which process ids a job gets in its pid namespaces. Programs name files after their ids, so jobs that share a
+// directory need different ones. A process gets an id of its node where that is possible, see Limit. The others count on
+// from a Base that is drawn once, and stored. The jobs of releases up to 2683f688 have the zero value, which begins at
+// FirstPID and fits every machine.
 type PIDs struct {
-	Base int `json:"base"` // of the first rank
-	Max  int `json:"max"`  // the pid_max that the job needs of a node
+	Base   int  `json:"base"`             // of the first rank
+	Max    int  `json:"max"`              // the pid_max that the job needs of a node
+	Seeded bool `json:"seeded,omitempty"` // by LAM_PID_SEED
+}
+
+// Limit returns the bound below which the job takes the ids of its node; 0 if it takes none.
+func (p PIDs) Limit() int {
+	if p.Seeded {
+		return 0
+	}
+	return cmp.Or(p.Max, maxPIDMax)
 }
 
 // DrawPIDs draws the ids of a job at random. pidMax is the smallest pid_max of its nodes, and env its environment, in
@@ -35,7 +45,7 @@ func DrawPIDs(pidMax int, env []string) PIDs {
 		}
 	}
 	n := crc32.ChecksumIEEE([]byte(cmp.Or(seed, rand.Text())))
-	return PIDs{Base: FirstPID + int(n)%pidRoom(pidMax), Max: pidMax}
+	return PIDs{Base: FirstPID + int(n)%pidRoom(pidMax), Max: pidMax, Seeded: seed != ""}
 }
 
 // SmallestPIDMax returns the pid_max for DrawPIDs from those of the nodes. The kernel's default stands in for

@@ -17,6 +17,8 @@ const (
 	PlacePrefix = record.PlacePrefix
 	// ToEnd is the length of a write that may reach the end of its file.
 	ToEnd = record.ToEnd
+	// LargestAtEpoch and AllAtEpoch bound the files that Begin copies although they are open only for writing.
+	LargestAtEpoch, AllAtEpoch = record.LargestAtEpoch, record.AllAtEpoch
 	// OutsideAttributes is a change of a file's attributes, for Journal.NoteOutside.
 	OutsideAttributes = record.OutsideAttributes
 )

@@ -25,6 +25,7 @@ const (
 type Tables struct {
 	Files *fileid.Table  `json:"files,omitempty"`
 	Times tasktime.Table `json:"times"`
+	PIDs  []int          `json:"pids,omitempty"` // that the job had before its restart; they add to earlier ones
 }
 
 // request has the argument of one method of Client.

@@ -7,9 +7,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/netip"
 	"os"
 	"slices"
+
+	"github.com/lampause/lampause/engine/pid1"
+	"github.com/lampause/lampause/intercept/view/pids"
 
 	"golang.org/x/sys/unix"
 
@@ -39,6 +43,7 @@ type Init struct {
 	supervisor netcall.Line
 	status     stat.Handler
 	times      times.Handler
+	pids       pids.Handler
 	unmapped   bool // there is a server for package ids
 }
 
@@ -54,11 +59,30 @@ func (in *Init) ShareNetwork(pod netcall.Pod, supervisor netcall.Line) {
 	in.network, in.supervisor = &addresses.Network{Pod: pod}, supervisor
 }
 
+// DrawPIDs gives new processes the ids of a pids.Serve. Where no id can be chosen, the start of the first process says so.
+func (in *Init) DrawPIDs(node io.ReadWriter) { _ = in.pids.Connect(node) }
+
+// Hooks connects the handlers to pid1.Serve.
+func (in *Init) Hooks() pid1.Hooks {
+	return pid1.Hooks{
+		Handle: in.handle, Reap: in.Layer.Reap, Intercept: in.interception, GroupStopped: in.Layer.GroupStopped,
+		DrawPID: in.drawPID, ListEnded: in.pids.ListEnded,
+	}
+}
+
+// drawPID gives no id of the node to a process whose forks are not intercepted: they would count on among those of other jobs.
+func (in *Init) drawPID() int {
+	if !in.Layer.Active() {
+		return 0
+	}
+	return in.pids.Draw()
+}
+
 // intercept starts the layer with the handlers that the pod needs. files comes last, and may be nil. Unless that fails, it
 // calls installed before the first answer.
 func (in *Init) intercept(files intercept.Handler, installed func()) error {
 	overrule := new(exec.Handler)
-	handlers := []intercept.Handler{&in.status, &in.times, overrule}
+	handlers := []intercept.Handler{&in.status, &in.times, &in.pids, overrule}
 	if in.network != nil {
 		overrule.Link = in.network.Link
 		in.network.Histories = addresses.NewHistories()
@@ -94,9 +118,9 @@ func (in *Init) interceptWithoutJournal() {
 	}
 }
 
-// Interception is a pid1.Interception. Where /proc does not count seccomp filters, it intercepts calls even without a
+// interception is a pid1.Interception. Where /proc does not count seccomp filters, it intercepts calls even without a
 // journal: else a checkpoint would miss the program's own.
-func (in *Init) Interception() (first []unix.SockFilter, attach func(pid int) error) {
+func (in *Init) interception() (first []unix.SockFilter, attach func(pid int) error) {
 	if in.network != nil || in.Redirect != nil || !kernel.SeccompCount.Available() {
 		in.interceptWithoutJournal()
 	}
@@ -106,8 +130,8 @@ func (in *Init) Interception() (first []unix.SockFilter, attach func(pid int) er
 	return in.Layer.Interception()
 }
 
-// Handle answers a request of this package, or an order of package witness; it is a pid1.Handler.
-func (in *Init) Handle(question []byte) func() ([]byte, error) {
+// handle answers a request of this package, or an order of package witness; it is a pid1.Handler.
+func (in *Init) handle(question []byte) func() ([]byte, error) {
 	var q request
 	if err := json.Unmarshal(question, &q); err != nil {
 		return func() ([]byte, error) { return nil, err }
@@ -175,6 +199,7 @@ func (in *Init) show(t Tables) {
 	}
 	in.status.Show(t.Files)
 	in.times.Show(t.Times)
+	in.pids.Inherit(t.PIDs)
 }
 
 func (in *Init) watchUDP(numbers []int) error {

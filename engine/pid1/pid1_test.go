@@ -21,7 +21,7 @@ func pair(t *testing.T) (a, b int) {
 }
 
 func TestServeElsewhere(t *testing.T) {
-	if err := Serve(t.Context(), 99, func() (time.Duration, error) { t.Error("completed"); return 0, nil }, nil, nil, nil, nil); err == nil {
+	if err := Serve(t.Context(), 99, func() (time.Duration, error) { t.Error("completed"); return 0, nil }, Hooks{}); err == nil {
 		t.Error("served outside of a pid namespace")
 	}
 }

@@ -31,18 +31,28 @@ type Reaper func() (pid int, status unix.WaitStatus, err error)
 // process gets, or nil. That process is then stopped as by SIGSTOP, and runs only after attach has succeeded.
 type Interception func() (filter []unix.SockFilter, attach func(pid int) error)
 
+// Hooks extend an init beyond this package. All are required.
+type Hooks struct {
+	Handle    Handler
+	Reap      Reaper
+	Intercept Interception
+	// GroupStopped reports whether a tracee of the Handler is in a group stop, which /proc does not show.
+	GroupStopped func(pid int) bool
+	// DrawPID returns the id for a Spec with Drawn, or 0. The calling thread forks at once.
+	DrawPID func() int
+	// ListEnded returns procfs.PIDs.Ended.
+	ListEnded func() []int
+}
+
 // Serve is the main loop of an init. It calls complete, which finishes the namespaces, and reports
 // readiness through the socket sock. Then it starts processes on request, reaps all that end, and
 // returns nil when the Client is gone. The processes outlive the Client, stopped, by the time that complete returns.
-// groupStopped reports whether a tracee of the Handler is in a group stop, which /proc does not show.
 //
 // Precondition: the process is pid 1 of its pid namespace, /proc is its own
 // after complete, and no other goroutine waits for children.
 //
 // Expected errors: not pid 1; those of complete, which are also sent to the Client.
-func Serve(ctx context.Context, sock int, complete func() (linger time.Duration, err error), handle Handler, next Reaper, intercept Interception,
-	groupStopped func(pid int) bool,
-) error {
+func Serve(ctx context.Context, sock int, complete func() (linger time.Duration, err error), hooks Hooks) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if os.Getpid() != 1 {
@@ -76,7 +86,7 @@ func Serve(ctx context.Context, sock int, complete func() (linger time.Duration,
 	defer cancel()
 	asks := make(chan ask)
 	go readAsks(ctx, sock, asks) // ends with the socket, at the latest with the process
-	timer, stops := alarm{rings: make(chan struct{})}, &stopper{groupStopped: groupStopped}
+	timer, stops := alarm{rings: make(chan struct{})}, &stopper{groupStopped: hooks.GroupStopped}
 	for {
 		select {
 		case <-ctx.Done():
@@ -90,14 +100,14 @@ func Serve(ctx context.Context, sock int, complete func() (linger time.Duration,
 			if errors.Is(a.err, ErrGone) {
 				return nil
 			}
-			if a.err == nil && a.req.Op == opAsk && handle != nil {
-				work := handleAsk(handle, a)
+			if a.err == nil && a.req.Op == opAsk {
+				work := handleAsk(hooks.Handle, a)
 				go work(sock) // ends with the process, if not before
-			} else if err := answer(sock, a, &timer, stops, intercept); err != nil {
+			} else if err := answer(sock, a, &timer, stops, hooks); err != nil {
 				return err
 			}
 		}
-		if err := reap(sock, next); err != nil {
+		if err := reap(sock, hooks.Reap); err != nil {
 			return err
 		}
 	}
@@ -167,7 +177,7 @@ func readAsks(ctx context.Context, sock int, asks chan<- ask) {
 }
 
 // answer carries one request out and closes its descriptors.
-func answer(sock int, a ask, timer *alarm, stops *stopper, intercept Interception) error {
+func answer(sock int, a ask, timer *alarm, stops *stopper, hooks Hooks) error {
 	if a.err != nil {
 		return a.err
 	}
@@ -195,14 +205,14 @@ func answer(sock int, a ask, timer *alarm, stops *stopper, intercept Interceptio
 	case opPIDs:
 		pids, err := readPIDs()
 		m = failure(err)
-		m.PIDs = pids
+		m.PIDs, m.PIDs.Ended = pids, hooks.ListEnded()
 	case opTmpfs:
 		fd, err := kernel.MountDetached("tmpfs")
 		if m = failure(err); err == nil {
 			fds = []int{fd}
 		}
 	case opStart:
-		pid, fd, err := start(a.fds, intercept)
+		pid, fd, err := start(a.fds, hooks)
 		m = failure(err)
 		if err == nil {
 			m.PID, fds = pid, []int{fd}

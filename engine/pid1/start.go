@@ -1,6 +1,7 @@
 package pid1
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -19,6 +20,7 @@ import (
 type Spec struct {
 	PID    int      `json:"pid"`              // wanted, 0 = any
 	Nearby bool     `json:"nearby,omitempty"` // when a thread has that number, the next free one will do
+	Drawn  bool     `json:"drawn,omitempty"`  // an id of the node takes the place of PID, if one can be had
 	Path   string   `json:"path"`
 	Argv   []string `json:"argv"`
 	Env    []string `json:"env"`
@@ -51,7 +53,7 @@ type tracing struct {
 
 // start starts the process that the memory file fds[0] describes, with
 // descriptors fds[1:]. The pidfd is the caller's.
-func start(fds []int, intercept Interception) (pid, pidfd int, err error) {
+func start(fds []int, hooks Hooks) (pid, pidfd int, err error) {
 	if len(fds) == 0 {
 		return 0, -1, errors.New("start: no description")
 	}
@@ -65,9 +67,7 @@ func start(fds []int, intercept Interception) (pid, pidfd int, err error) {
 		return 0, -1, fmt.Errorf("working directory %s: %w", s.Dir, unix.ENOTDIR)
 	}
 	var traced tracing
-	if intercept != nil {
-		traced.filter, traced.attach = intercept()
-	}
+	traced.filter, traced.attach = hooks.Intercept()
 	if traced.filter != nil {
 		if s.Limits, err = withOpenFiles(s.Limits); err != nil {
 			return 0, -1, err
@@ -81,7 +81,7 @@ func start(fds []int, intercept Interception) (pid, pidfd int, err error) {
 		defer undo()
 	}
 	for range tries {
-		pid, pidfd, err = startOnce(s, fds[1:], traced)
+		pid, pidfd, err = startOnce(&s, fds[1:], traced, hooks.DrawPID)
 		if err != nil || s.PID == 0 || pid == s.PID {
 			return pid, pidfd, err
 		}
@@ -108,8 +108,8 @@ func readFile(fd int, v any) error {
 
 // startOnce forks and executes once. The process is traced, and so stays stopped before its first
 // instruction until its pid is known to be the wanted one. A process with another pid is returned
-// still stopped.
-func startOnce(s Spec, fds []int, traced tracing) (pid, pidfd int, err error) {
+// still stopped. An id that it draws becomes the wanted one.
+func startOnce(s *Spec, fds []int, traced tracing, draw func() int) (pid, pidfd int, err error) {
 	var files []uintptr
 	for i, fd := range fds {
 		for k := i - 3; k >= 0 && k < len(s.Numbers) && len(files) < s.Numbers[k]; {
@@ -134,6 +134,9 @@ func startOnce(s Spec, fds []int, traced tracing) (pid, pidfd int, err error) {
 	}
 	defer undo()
 	defer suspendGC()()
+	if s.Drawn {
+		s.PID = cmp.Or(draw(), s.PID)
+	}
 	if s.PID > 1 {
 		if err := setNextPID(s.PID); err != nil {
 			return 0, -1, fmt.Errorf("choose process number: %w", err)

@@ -138,7 +138,7 @@ func (p *Pod) Close() (err error) {
 // prepareInterception sees to it that the processes of m can be shown their old times, and the old identities of their
 // files. The server of a container's image cannot get a filter later, so with one stat(2) is intercepted from the start.
 func prepareInterception(ctx context.Context, init Init, m *image.Manifest) (err error) {
-	shown := handlers.Tables{Times: tasktime.Table{}}
+	shown := handlers.Tables{Times: tasktime.Table{}, PIDs: append(m.PIDs(), m.EndedPIDs...)}
 	for _, c := range m.Containers {
 		if slices.ContainsFunc(c.Mounts, func(m image.Mount) bool { return m.Server != nil }) {
 			shown.Files = new(fileid.Table)

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/lampause/lampause/intercept/view/pids"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/engine/pid1"
@@ -98,12 +100,17 @@ func Launch(ctx context.Context, cfg Config) (*Sandbox, error) {
 		return nil, err
 	}
 	defer spec.Close()
+	ids, err := servePIDs(cfg.PIDLimit)
+	if err != nil {
+		return nil, err
+	}
+	defer ids.Close()
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("socketpair: %w", err)
 	}
 	theirs := os.NewFile(uintptr(pair[1]), "init")
-	cfg.Cmd.ExtraFiles = []*os.File{theirs, spec} // socketFD, specFD
+	cfg.Cmd.ExtraFiles = []*os.File{theirs, spec, ids} // socketFD, specFD, pidsFD
 	if cfg.Calls != nil {
 		cfg.Cmd.ExtraFiles = append(cfg.Cmd.ExtraFiles, cfg.Calls)
 	}
@@ -136,6 +143,16 @@ func Launch(ctx context.Context, cfg Config) (*Sandbox, error) {
 		return nil, errors.Join(err, in.Kill(nil))
 	}
 	return in, nil
+}
+
+// servePIDs returns a connection to pids.Serve, which ends with it.
+func servePIDs(limit int) (*os.File, error) {
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+	if err != nil {
+		return nil, fmt.Errorf("socketpair: %w", err)
+	}
+	go pids.Serve(os.NewFile(uintptr(pair[0]), "pids"), limit)
+	return os.NewFile(uintptr(pair[1]), "pids"), nil
 }
 
 // serverOfIDs returns the socket for package unmapped, or nil if init needs none or there is none. A caller that

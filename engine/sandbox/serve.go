@@ -17,9 +17,9 @@ import (
 	"github.com/lampause/lampause/mpi/remote"
 )
 
-// The descriptors that init inherits: its socket, and a memory file with its Spec.
+// The descriptors that init inherits: its socket, a memory file with its Spec, and a connection to pids.Serve.
 // With Host.Network, a netcall.Line follows.
-const socketFD, specFD, networkFD = 3, 4, 5
+const socketFD, specFD, pidsFD, networkFD = 3, 4, 5, 6
 
 // Spec says how init sets up its namespaces. With the zero value only /proc differs from the node's file tree.
 type Spec struct {
@@ -39,6 +39,8 @@ type Spec struct {
 	Confine bool
 	// Lasting keeps init alive after a SIGTERM to every process, so that the programs can handle theirs.
 	Lasting bool
+	// PIDLimit, unless 0, gives new processes ids of the node that are below it (package pids).
+	PIDLimit int
 	// Linger is how long the processes stay, stopped, after the caller of Launch has ended.
 	Linger time.Duration
 }
@@ -71,12 +73,15 @@ func Serve(ctx context.Context) error {
 		if s.Host != nil && s.Host.Network != nil {
 			in.ShareNetwork(*s.Host.Network, networkFD)
 		}
+		if err == nil && s.PIDLimit > 0 {
+			in.DrawPIDs(os.NewFile(pidsFD, "pids"))
+		}
 		if !s.Lasting {
 			context.AfterFunc(ctx, end)
 		}
 		return s.Linger, err
 	}
-	if err := pid1.Serve(life, socketFD, setUp, in.Handle, in.Layer.Reap, in.Interception, in.Layer.GroupStopped); err != nil {
+	if err := pid1.Serve(life, socketFD, setUp, in.Hooks()); err != nil {
 		return fmt.Errorf("init: %w", err)
 	}
 	return nil

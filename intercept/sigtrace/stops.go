@@ -68,7 +68,7 @@ func (t *Tracer) signalled(tid int, sig unix.Signal) {
 	}
 	nr, args, interrupted := ptrace.InterruptedCall(&regs)
 	switch {
-	case neverSleeps(nr):
+	case !interrupted && neverSleeps(nr):
 		t.resume(tid, sig)
 	case !interrupted:
 		if st, err := procfs.ReadStatus(tid); err != nil || !ignores(st, sig) {
@@ -95,7 +95,7 @@ func (t *Tracer) signalled(tid int, sig unix.Signal) {
 	}
 }
 
-// neverSleeps recognises the calls at whose end shells mostly stop. No stop can have cut them short.
+// neverSleeps recognises the calls at whose end shells mostly stop. A stop can only cut short their wait for a worker.
 func neverSleeps(nr uint64) bool {
 	return nr == unix.SYS_RT_SIGPROCMASK || nr == unix.SYS_CLONE || nr == unix.SYS_CLONE3
 }

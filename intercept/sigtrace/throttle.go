@@ -79,13 +79,18 @@ func (t *Tracer) staysThrottled(tid int, ws unix.WaitStatus) bool {
 		return false
 	}
 	if regs, err := t.sys.GetRegs(tid); err == nil && ws.StopSignal() == ptrace.CallStop && !held.expired {
-		if nr, args, _ := ptrace.InterruptedCall(&regs); ptrace.InCall(&regs) && t.announced(nr, args) && !t.movingOf(tid).leaves(tid) {
+		if nr, args, _ := ptrace.InterruptedCall(&regs); ptrace.InCall(&regs) && t.announced(nr, args) && !forks(nr) && !t.movingOf(tid).leaves(tid) {
 			_ = unix.PtraceSyscall(tid, 0)
 			return true
 		}
 	}
 	t.unthrottle(tid, tid)
 	return false
+}
+
+// forks reports whether a call passes the signal mask on to a child.
+func forks(nr uint64) bool {
+	return nr == unix.SYS_CLONE || nr == unix.SYS_CLONE3 || nr == arch.SysFork || nr == arch.SysVfork
 }
 
 // unthrottleAfterExec keeps a new program from inheriting a signal that is held back.

@@ -23,7 +23,7 @@ func (h fileHandler) Handle(c *intercept.Call) bool {
 // answer records what the call may change, and lets it go on.
 func (r *request) answer() {
 	c, known := calls[r.NR]
-	if r.noteSeen() || !known {
+	if r.noteSeen() || (seekCall{r}).note() || !known {
 		r.Continue()
 		return
 	}

@@ -128,7 +128,7 @@ func (e execEditor) Keeps(p intercept.Program) bool { return !e.records(p) && e.
 func (e execEditor) Edit(p intercept.Program) (argv, env []string) {
 	if e.records(p) {
 		if err := e.w.noteRead(p.Exe); err != nil {
-			e.w.outside.add(&e.w.outside.unseen, err.Error())
+			e.w.reportDoubt(err)
 		}
 	}
 	return e.Editor.Edit(p)

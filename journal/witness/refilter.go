@@ -66,7 +66,7 @@ func tooLarge(w *Witness, list []Writer) (out []descriptor) {
 	sizes, writers := map[inode]int64{}, map[inode]journal.Writer{}
 	var total int64
 	for i, open := range Writers("/proc", list) {
-		if open.Update && !open.Announced && !open.Append && !open.Leased && list[i].Lowest > 2 {
+		if open = w.seeks.markOverwritten(open); open.Update && !open.Announced && !open.Append && !open.Leased && list[i].Lowest > 2 {
 			if file, size := identify(open.File); size > 0 && sizes[file] == 0 {
 				sizes[file], writers[file], total = size, open, total+size
 			}
@@ -83,7 +83,7 @@ func tooLarge(w *Witness, list []Writer) (out []descriptor) {
 	total = 0
 	for _, file := range slices.SortedFunc(maps.Keys(sizes), func(a, b inode) int { return cmp.Compare(sizes[a], sizes[b]) }) {
 		its := byFile[file]
-		if err != nil || len(its) == 0 || !w.files.WantsWrites(writers[file].File) {
+		if err != nil || len(its) == 0 || !w.files.FindReliance(writers[file].File).WantsWrites {
 			continue
 		}
 		if total += sizes[file]; total > copyBudget && !writers[file].Mapped() {
@@ -93,15 +93,27 @@ func tooLarge(w *Witness, list []Writer) (out []descriptor) {
 	return out
 }
 
-// reliedOn returns the unwatched descriptors of rebuilt processes whose writes the epoch's journal counts on.
-func reliedOn(w *Witness) []descriptor {
+// reliedOn returns the unwatched descriptors of rebuilt processes whose writes the epoch's journal counts on, and those whose
+// seeks it counts on.
+func reliedOn(w *Witness) (writes, seeks []descriptor) {
 	loose, _ := w.unwatched(anyNumber) //nolint:errcheck // what cannot be seen was not announced at the epoch
-	return slices.DeleteFunc(loose, func(d descriptor) bool { return !w.files.NeedsWrites(d.path) })
+	for _, d := range loose {
+		if r := w.files.FindReliance(d.path); r.NeedsWrites {
+			writes = append(writes, d)
+		} else if r.NeedsSeeks {
+			seeks = append(seeks, d)
+		}
+	}
+	return writes, seeks
 }
 
 // saveUnwatched carries out Save.
 func saveUnwatched(w *Witness) error {
-	for _, d := range reliedOn(w) {
+	all, seeks := reliedOn(w)
+	if w.Layer.Outdated() {
+		all = append(all, seeks...)
+	}
+	for _, d := range all {
 		fd, err := unix.Open(d.path, unix.O_PATH|unix.O_CLOEXEC, 0)
 		if err == nil {
 			err = errors.Join(w.files.NoteUnannounced(fd), unix.Close(fd))

@@ -71,7 +71,7 @@ func (h fileHandler) Rules() []intercept.Rule {
 		// Other jobs must know of the directories and lock files that this one needs.
 		on(unix.SYS_CHDIR), on(unix.SYS_FLOCK, lacks(1, unix.LOCK_UN)),
 		on(unix.SYS_PIDFD_GETFD)) // another process may watch other numbers
-	all = append(intercept.Frequent(all...), h.w.relay.listRules()...)
+	all = slices.Concat(intercept.Frequent(all...), h.w.relay.listRules(), h.w.seeks.listRules())
 	for _, nr := range announced() {
 		all = append(all, on(int32(nr)))
 	}

@@ -16,15 +16,17 @@ type seen struct {
 // seenMax bounds the entries of either kind: they are examples.
 const seenMax = 16
 
-func (s *seen) add(to *map[string]bool, line string) {
+// add reports whether the line is new, and has found room.
+func (s *seen) add(to *map[string]bool, line string) (added bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if *to == nil {
 		*to = map[string]bool{}
 	}
-	if len(*to) < seenMax {
+	if added = len(*to) < seenMax && !(*to)[line]; added {
 		(*to)[line] = true
 	}
+	return added
 }
 
 // take returns both lists, sorted, and clears them.

@@ -38,6 +38,7 @@ type Witness struct {
 	pending     pendingCalls
 	seen        map[int32]onSeen // by the number of the call
 	moving      moving
+	seeks       seeks
 
 	looking sync.Mutex // for overruns: a file server that hangs takes one thread, however often it is asked
 
@@ -47,7 +48,14 @@ type Witness struct {
 // Configure adds to the configuration of Layer what the witness needs of all calls.
 func (w *Witness) Configure(cfg *intercept.Config) {
 	cfg.Watch, cfg.NewCall = seenRules, w.pending.finish
-	cfg.Report = func(err error) { w.outside.add(&w.outside.unseen, err.Error()) }
+	cfg.Report = w.reportDoubt
+}
+
+// reportDoubt tells the user of a call that may not be rolled back: at the next epoch, or at a rollback, even after a crash.
+func (w *Witness) reportDoubt(err error) {
+	if w.outside.add(&w.outside.unseen, err.Error()) && w.files != nil {
+		w.files.NoteDoubt(err.Error())
+	}
 }
 
 // Journal returns the journal, once IsOpen.
@@ -131,7 +139,7 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		if w.scratch != nil {
 			w.scratch.Checkpoint()
 		}
-		a.Notes, err = w.files.Begin(ctx, o.Epoch, o.Oldest, w.writers(o.Writers))
+		a.Notes, err = w.files.Begin(ctx, o.Epoch, o.Oldest, w.seeks.markUpdates(w.writers(o.Writers), w.Layer.Outdated()))
 		w.pending.forget()
 		a.Wrote, a.Written = w.files.Wrote(0), w.files.TakeOutside()
 		var unseen []string
@@ -139,10 +147,12 @@ func (w *Witness) do(ctx context.Context, o Order) (a Answer, err error) {
 		a.Notes = slices.Concat(a.Notes, unseen, w.Layer.TakeNotes())
 		w.omitScratch(&a)
 	case Plan:
+		w.seeks.plan(w.files, w.writers(o.Writers))
 		a.Filters = w.plan(tooLarge(w, o.Writers))
 	case Replan:
-		wanted := reliedOn(w)
-		a.Filters, a.Unwatched = w.plan(wanted), len(wanted) > 0
+		wanted, seeks := reliedOn(w)
+		w.seeks.wanted.CompareAndSwap(false, len(seeks) > 0)
+		a.Filters, a.Unwatched = w.plan(wanted), len(wanted) > 0 || len(seeks) > 0 && w.Layer.Outdated()
 	case Save:
 		err = saveUnwatched(w)
 	case Start:

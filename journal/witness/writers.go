@@ -158,9 +158,11 @@ func descriptors(procDir string, among func(fd int) bool) (out []descriptor, fai
 }
 
 // identify returns a file's identity and size, or zeros. It asks no file server.
-func identify(path string) (inode, int64) {
+func identify(path string) (inode, int64) { return identifyAt(unix.AT_FDCWD, path) }
+
+func identifyAt(dir int, path string) (inode, int64) {
 	var st unix.Statx_t
-	if unix.Statx(unix.AT_FDCWD, path, unix.AT_STATX_DONT_SYNC, unix.STATX_INO|unix.STATX_SIZE, &st) != nil {
+	if unix.Statx(dir, path, unix.AT_STATX_DONT_SYNC, unix.STATX_INO|unix.STATX_SIZE, &st) != nil {
 		return inode{}, 0
 	}
 	return inode{unix.Mkdev(st.Dev_major, st.Dev_minor), st.Ino}, int64(st.Size) //nolint:gosec // a size

@@ -255,13 +255,17 @@ func (r *request) noteSubmitted() {
 // noteIOCB notes the file of the request at an address.
 func (r *request) noteIOCB(at uint64) error {
 	const read, readv = 0, 7 // IOCB_CMD_PREAD, IOCB_CMD_PREADV; linux/aio_abi.h
-	var iocb [24]byte
+	var iocb [48]byte
 	if err := r.Read(at, iocb[:]); err != nil {
 		return err
 	}
 	op, fd := binary.NativeEndian.Uint16(iocb[16:]), int(binary.NativeEndian.Uint32(iocb[20:]))
-	if r.Watches(fd) && op != read && op != readv {
+	switch {
+	case op == read || op == readv:
+	case r.Watches(fd):
 		r.noteAll(r.Thread.ID, fd)
+	default:
+		seekCall{r}.noteOverwrite(fd, func(_, _ int64) int64 { return int64(binary.NativeEndian.Uint64(iocb[40:])) }) //nolint:gosec // aio_offset
 	}
 	return nil
 }

@@ -146,6 +146,10 @@ func cloneProcess(ctx context.Context, f *Frozen, a CloneArgs) (child *Frozen, e
 	return child, nil
 }
 
+// An injected clone(2) has CloneMark in an argument that the kernel ignores, or else neither an exit signal nor CLONE_THREAD.
+// So a seccomp filter can tell it from the program's, and leave the choice of its id alone.
+const CloneMarkArg, CloneMark = 5, 0x6c616d70
+
 // clone injects that call, or clone3 to choose ids, into the leader and returns the new thread's id in our pid namespace. Only
 // the ptrace event reports that id: the call itself returns the id in the innermost namespace.
 func (f *Frozen) clone(ctx context.Context, a *CloneArgs) (int, error) {
@@ -162,7 +166,9 @@ func (f *Frozen) clone(ctx context.Context, a *CloneArgs) (int, error) {
 	if len(ids) > 0 {
 		nr, args = unix.SYS_CLONE3, []uint64{b.Words(a.words(b.Bytes(ids))...), 88}
 	}
-	call := b.Call(nr, args...)
+	marked := [6]uint64{CloneMarkArg: CloneMark}
+	copy(marked[:], args)
+	call := b.Call(nr, marked[:]...)
 	if err := f.sys.Check("inject "+syscallName(nr), f.PID); err != nil {
 		return 0, err
 	}

@@ -254,12 +254,15 @@ func (l fabricMPI) start(c *cluster, wire string) *fabricJob {
 // awaitRound waits until the job has come further than ever before.
 func (j *fabricJob) awaitRound() {
 	j.c.t.Helper()
-	j.awaitText(fmt.Sprintf("# round %d\n", strings.Count(j.out.String(), "# round")+1))
+	rounds := func() int { return strings.Count(j.out.String(), "# round") }
+	before := rounds()
+	j.c.await(fabricLimit, "a further round", func() bool { return rounds() > before })
 }
 
 // finish lets the job end, and checks its output, of which an earlier command has printed the beginning.
 func (j *fabricJob) finish(beginning string) bench.FabricCounters {
 	j.c.t.Helper()
+	j.awaitRound() // else lost work may have printed rounds that the job never reaches again
 	j.c.must("/bin/touch", j.gate)
 	if got := beginning + j.endsWith(0); got != j.want {
 		j.c.t.Errorf("output:\n%swant:\n%s", got, j.want)

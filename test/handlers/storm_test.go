@@ -56,7 +56,7 @@ func serveRedirected(ctx context.Context) error {
 	setUp := func() (time.Duration, error) {
 		return 0, errors.Join(kernel.CloseOnExecFrom(socket), unix.Mount("proc", "/proc", "proc", 0, ""))
 	}
-	return pid1.Serve(ctx, socket, setUp, w.Handle, w.Layer.Reap, w.Interception, w.Layer.GroupStopped)
+	return pid1.Serve(ctx, socket, setUp, w.Hooks())
 }
 
 // onBackends runs a test with each backend. Notifications work differently where signals can interrupt them.

@@ -53,7 +53,7 @@ func TestMethods(t *testing.T) {
 		"bench.speed":                         77,
 		"process/ptrace.Frozen":               201,
 		"process/fdkind.Inventory":            65,
-		"journal.Journal":                     88,
+		"journal.Journal":                     87,
 		"journal/witness.caller":              72,
 		"journal/witness.request":             75,
 		"lamd/pod.supervisor":                 84,

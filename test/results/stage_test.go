@@ -196,6 +196,10 @@ func (s *stage) play(steps []string) (code int) {
 			s.stop()
 		case "crash":
 			s.crash()
+		case "checkpoint":
+			if !s.plain {
+				s.work(s.lam + " checkpoint no-job")
+			}
 		case "neighbour":
 			s.launch("neighbour")
 		case "site": // between two runs

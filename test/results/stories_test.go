@@ -1,6 +1,7 @@
 package results
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"strings"
@@ -83,6 +84,17 @@ func fileStories() []story {
 			script: `gate 1; t=~/.cache/model/table; [ -e $t ] || { seq 5; gate 2; seq 6 10; } >$t; wc -l <$t`,
 		},
 		{
+			name: "file beyond the longest path", needs: "/usr/bin/python3", prints: "1", status: job.ExitInternal, names: "may not go back", steps: lostWork + "crash | pass 2",
+			script: `deep() { python3 -c "import os; [(os.makedirs('d' * 250, exist_ok=True), os.chdir('d' * 250)) for _ in range(20)]; $1"; }
+deep "open('f', 'w')"; gate 1; deep "open('f', 'a').write('x')"; gate 2; deep "print(len(open('f').read()))"`,
+		},
+		{
+			name: "file with a lease", needs: "/usr/bin/python3", prints: "b'0'", status: job.ExitInternal, names: "lease", steps: lostWork + "crash | pass 2",
+			script: `exec python3 -c "import fcntl, os
+f = os.open('../f', os.O_RDWR | os.O_CREAT); os.write(f, b'0'); fcntl.fcntl(f, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+os.system('gate 1'); was = os.pread(f, 1, 0); os.pwrite(f, b'1', 0); os.system('gate 2'); print(was)"`,
+		},
+		{
 			name: "link count", before: "mkdir ../store ../old; seq 9999 >../store/mesh; ln ../store/mesh ../old", prints: "1",
 			script: `rm -r ../old; stat -c %h ../store/mesh`,
 		},
@@ -126,9 +138,45 @@ python3 -c "import os; print(os.getxattr('$TMPDIR/f', 'user.unit'))"`,
 	}
 }
 
+// overwriteStories have a large output that is open only for writing, in which the job marks the records that it has done.
+func overwriteStories() (all []story) {
+	const program = `exec /usr/bin/python3 -c '
+import os, subprocess
+out = %s; os.write(out, bytes(20 << 20)); done = 0
+for i in 1, 2, 3, 4, 5:
+    subprocess.run(["gate", str(i)]); at = 1234567 * i
+    if os.pread(os.open("grid", os.O_RDONLY), 1, at) == bytes(1):
+        %s; done += 1
+    os.lseek(out, 0, os.SEEK_END); os.write(out, bytes(100))
+os.write(3, b"%%d %%d" %% (done, os.path.getsize("grid")))' 3>&1 %s`
+	const opened, seek = `os.open("grid", os.O_WRONLY | os.O_CREAT)`, `os.lseek(out, at, 0); os.write(out, b"x")`
+	for _, c := range [][4]string{
+		{"seek", opened, seek},
+		{"seek from the end", opened, `os.lseek(out, at - os.fstat(out).st_size, 2); os.write(out, b"x")`},
+		{"pwrite", opened, `os.pwrite(out, b"x", at)`},
+		{"duplicate", opened, `twin = os.dup(out); os.pwrite(twin, b"x", at); os.close(twin)`},
+		{"copy_file_range", opened, `os.copy_file_range(os.open("job.sh", os.O_RDONLY), out, 1, 0, at)`},
+		{"standard output", "1", seek, ">grid"},
+		{"appended file mapped", `os.open("grid", os.O_RDWR | os.O_CREAT | os.O_APPEND)`, `import mmap; m = mmap.mmap(out, 0); m[at] = 1; m.close()`},
+		{"append flag cleared", `os.open("grid", os.O_WRONLY | os.O_CREAT | os.O_APPEND)`, `import fcntl; fcntl.fcntl(out, fcntl.F_SETFL, 0); ` + seek},
+	} {
+		all = append(all, story{
+			name: c[0], needs: "/usr/bin/python3", script: fmt.Sprintf(program, c[1], c[2], c[3]), prints: "5 20972020",
+			steps: "at 1 | checkpoint | pass 1 | at 2 | crash | pass 2 | at 3 | crash | pass 3 | at 4 | checkpoint | pass 4 | at 5 | crash | pass 5",
+		})
+	}
+	return all
+}
+
 func processStories() []story {
 	return []story{
 		{name: "times", script: `$TIMES 'gate 1' 'gate 2'`, prints: "times continue", steps: lostWork + "stop | pass 2"},
+		{
+			name: "options of an unconnected socket", needs: "/usr/bin/python3", prints: "b'lo' 1", steps: "at 1 | stop | pass 1",
+			script: `exec python3 -c "import os, socket as S
+s, no_check = S.socket(), 11; s.setsockopt(S.SOL_SOCKET, S.SO_BINDTODEVICE, b'lo'); s.setsockopt(S.SOL_SOCKET, no_check, 1)
+os.system('gate 1'); print(s.getsockopt(S.SOL_SOCKET, S.SO_BINDTODEVICE, 16)[:2], s.getsockopt(S.SOL_SOCKET, no_check))"`,
+		},
 		{
 			name: "watcher", needs: "/usr/bin/inotifywait", before: "mkdir inbox", prints: "1", status: job.ExitInternal, names: "inbox",
 			script: `exec < <(inotifywait -m -e close_write --format %f inbox 2>&1); read -r; read -r; gate 1; gate 2
@@ -148,6 +196,11 @@ func TestFiles(t *testing.T) {
 	tell(t, fileStories())
 }
 
+func TestOverwrites(t *testing.T) {
+	tier.Engine(t)
+	tell(t, overwriteStories())
+}
+
 func TestProcesses(t *testing.T) {
 	tier.Engine(t)
 	tell(t, processStories())
@@ -157,7 +210,7 @@ func TestProcesses(t *testing.T) {
 func TestOlderKernel(t *testing.T) {
 	tier.Engine(t)
 	sitetest.Imitate(t, "rhel8")
-	tell(t, []story{inputStories()[0], inputStories()[5], fileStories()[1], fileStories()[4], fileStories()[5], processStories()[0]})
+	tell(t, []story{inputStories()[0], inputStories()[5], fileStories()[3], fileStories()[6], fileStories()[7], processStories()[0], overwriteStories()[0]})
 }
 
 // tell plays each story without lampause, and with it.

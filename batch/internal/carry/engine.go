@@ -41,6 +41,8 @@ type Around struct {
 	// PIDs is called by Engine.Start before Covered, with the smallest pid_max of the nodes, and returns the program's
 	// process ids. Its error is an image.ErrMismatch.
 	PIDs func(pidMax int) (job.PIDs, error)
+	// PIDLimit is job.PIDs.Limit of those ids, for Engine.Restart.
+	PIDLimit int
 	// Temp is a directory of this node that nobody else uses. What is in it belongs to
 	// the program, and to its images. Empty with Config.Cluster.
 	Temp string

@@ -34,7 +34,7 @@ func (c *resumer) restart(ctx context.Context) error {
 	c.streams.Declare(c.epoch)
 	around := c.around(ctx)
 	around.Printed, around.Outside, around.Moved = mark.Printed, mark.Outside, c.space.Moved
-	around.Exact, around.OldPrograms = c.step.Record.Exact(c.epoch), c.OldPrograms
+	around.Exact, around.OldPrograms, around.PIDLimit = c.step.Record.Exact(c.epoch), c.OldPrograms, c.step.Record.PIDs.Limit()
 	c.report(undo.TakenLocks(ctx, c.step.Record.Files, c.images, c.epoch, around.Exact))
 	oomKills := host.OOMKills()
 	notes, err := c.restore(ctx, around)

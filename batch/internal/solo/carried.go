@@ -67,6 +67,7 @@ func (en Engine) Start(ctx context.Context, p job.Program, a carry.Around) (_ ca
 	if err != nil {
 		return nil, err
 	}
+	a.PIDLimit = pids.Limit()
 	n, err := firstSandbox(ctx, &a)
 	if err != nil {
 		return nil, err
@@ -84,7 +85,7 @@ func (en Engine) Start(ctx context.Context, p job.Program, a carry.Around) (_ ca
 			err = errors.Join(err, requests.Close())
 		}
 	}()
-	started, err := startProgram(ctx, n, pid1.Spec{PID: pids.Base, Path: path, Argv: p.Argv, Env: programEnv(ctx, rankenv.WithTemp(p.Env, a.Temp), heard), Dir: p.Dir}, a.Inherited, a.Stdio[:]...)
+	started, err := startProgram(ctx, n, pid1.Spec{PID: pids.Base, Drawn: true, Path: path, Argv: p.Argv, Env: programEnv(ctx, rankenv.WithTemp(p.Env, a.Temp), heard), Dir: p.Dir}, a.Inherited, a.Stdio[:]...)
 	if err != nil {
 		return nil, errors.Join(notFound(p.Argv[0], err), n.Close())
 	}

@@ -90,7 +90,7 @@ func (c *covered) start(ctx context.Context, root int) (n *sandbox.Sandbox, none
 	if err != nil {
 		return nil, nil, err
 	}
-	if n, err = StartNamespace(ctx, sandbox.Spec{}, filesEnv+"="+string(text)); err != nil {
+	if n, err = StartNamespace(ctx, sandbox.Spec{PIDLimit: job.DrawPIDs(procfs.PIDMax(), os.Environ()).Limit()}, filesEnv+"="+string(text)); err != nil {
 		return nil, nil, err
 	}
 	listener, err := c.Relay.Serve(context.WithoutCancel(ctx), n)

@@ -70,7 +70,7 @@ func nextSandbox(ctx context.Context, a *carry.Around) (n *sandbox.Sandbox, note
 }
 
 func sandboxFor(a *carry.Around) sandbox.Spec {
-	spec := sandbox.Spec{Lasting: a.Script, Kept: witness.Kept{Dirs: []string{a.Temp}}}
+	spec := sandbox.Spec{Lasting: a.Script, Kept: witness.Kept{Dirs: []string{a.Temp}}, PIDLimit: a.PIDLimit}
 	for _, m := range a.Covers {
 		spec.Covers = append(spec.Covers, sandbox.Bind(m))
 	}

@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lampause/lampause/intercept/view/pids"
+
 	"github.com/lampause/lampause/mpi/companion"
 
 	"golang.org/x/sys/unix"
@@ -65,7 +67,12 @@ func Run(ctx context.Context, argv []string, pidFile string, scope journal.Confi
 	var c covered
 	c.Files, c.Why = workspace.Cover(dir, scope.Dirs...)
 	c.Files = undo.WithScope(c.Files, scope)
-	pid := job.DrawPIDs(procfs.PIDMax(), os.Environ()).Base
+	ids := job.DrawPIDs(procfs.PIDMax(), os.Environ())
+	pid := ids.Base
+	if reserved := pids.Reserve(ids.Limit()); reserved != 0 { // init cannot draw it: it is told the id when it starts
+		defer reserved.End()
+		pid = int(reserved)
+	}
 	n, none, err := c.start(ctx, pid)
 	if err != nil {
 		return err

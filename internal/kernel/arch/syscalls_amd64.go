@@ -12,6 +12,7 @@ const (
 	SysCreat     = unix.SYS_CREAT
 	SysDup2      = unix.SYS_DUP2
 	SysEpollWait = unix.SYS_EPOLL_WAIT
+	SysFork      = unix.SYS_FORK
 	SysFutimesat = unix.SYS_FUTIMESAT
 	SysLchown    = unix.SYS_LCHOWN
 	SysLink      = unix.SYS_LINK
@@ -28,4 +29,5 @@ const (
 	SysUnlink    = unix.SYS_UNLINK
 	SysUtime     = unix.SYS_UTIME
 	SysUtimes    = unix.SYS_UTIMES
+	SysVfork     = unix.SYS_VFORK
 )

@@ -23,8 +23,9 @@ func PIDMax() int {
 
 // PIDs describes the ids of a pid namespace.
 type PIDs struct {
-	Next int `json:"next"` // where the kernel begins its search for a free id
-	Max  int `json:"max"`  // pid_max, which since Linux 6.14 may exceed that of the host
+	Next  int   `json:"next"`            // where the kernel begins its search for a free id
+	Max   int   `json:"max"`             // pid_max, which since Linux 6.14 may exceed that of the host
+	Ended []int `json:"ended,omitempty"` // of the processes that have ended last, if its init knows them
 }
 
 // CPUInfo returns a field of the first processor in proc_cpuinfo(5), "" if there is no such field.

@@ -151,6 +151,15 @@ func (j *Recorder) NoteWrite(fd int, at, n int64) error {
 // Expected errors: as NoteWrite.
 func (j *Recorder) NoteUnannounced(fd int) error { return j.onOpen(fd, (*Epoch).keepAll) }
 
+// NoteDoubt has each rollback to the current epoch report that something may not go back.
+func (j *Recorder) NoteDoubt(text string) {
+	j.mu.RLock()
+	defer j.mu.RUnlock()
+	if len(j.Volumes) > 0 {
+		j.Volumes[0].InEpoch(func(e *Epoch) { _ = e.Store.NoteDoubt(text) }) // a full disk is a finding of its own
+	}
+}
+
 // onOpen calls keep for an open file if it is a file of the epoch, even if it has lost its name or
 // was moved outside. The caller of keep has Epoch.LockFile.
 func (j *Recorder) onOpen(fd int, keep func(e *Epoch, s *spot) error) error {

@@ -4,39 +4,40 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/journal/internal/store"
-	"github.com/lampause/lampause/journal/internal/vfs"
 )
 
-// WantsWrites reports whether announcing the writes to an open file, such as /proc/1/fd/3, spares copies of it.
-func (j *Recorder) WantsWrites(file string) bool {
-	return j.holdsFor(file, func(v *Volume, _ vfs.ID) bool { return v.Store.NeedsBlocks() })
+// Reliance says which calls on an open file the journal would like to be told of. If those that the current epoch counts on
+// are not announced, NoteUnannounced has to precede them.
+type Reliance struct {
+	WantsWrites bool // announcing them spares copies of the file
+	NeedsWrites bool
+	NeedsSeeks  bool // it counts on the file being only added to
 }
 
-// NeedsWrites reports whether the current epoch counts on being told of the writes to a file. If they are not
-// announced, NoteUnannounced has to precede them.
-func (j *Recorder) NeedsWrites(file string) bool {
-	return j.holdsFor(file, func(v *Volume, id vfs.ID) (needs bool) {
-		v.InEpoch(func(e *Epoch) {
-			held := e.Store.Has(store.Record(store.Holdings, id)) && !e.Store.Has(store.Record(store.Samples, id))
-			needs = e.Store.MustCopy(id) && (held || e.Store.Has(store.Record(store.Blocks, id))) || held && !e.Store.Has(store.Record(store.Inodes, id))
-		})
-		return needs
-	})
-}
-
-// holdsFor applies a test to a covered file.
-func (j *Recorder) holdsFor(file string, test func(*Volume, vfs.ID) bool) bool {
+// FindReliance returns that for a file such as /proc/1/fd/3.
+func (j *Recorder) FindReliance(file string) (r Reliance) {
 	fd, err := unix.Open(file, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return false
+		return r
 	}
 	defer unix.Close(fd)
 	defer j.StandStill()()
 	s, err := j.coverOpen(fd)
 	defer s.close()
 	if err != nil || s.v == nil {
-		return false
+		return r
 	}
 	id, _, err := s.v.Store.At(fd).Identify("")
-	return err == nil && test(s.v, id)
+	if err != nil {
+		return r
+	}
+	r.WantsWrites = s.v.Store.NeedsBlocks()
+	s.v.InEpoch(func(e *Epoch) {
+		has := func(kind string) bool { return e.Store.Has(store.Record(kind, id)) }
+		unkept, sampled, blocks := e.Store.MustCopy(id), has(store.Samples), has(store.Blocks)
+		held := !sampled && has(store.Holdings)
+		r.NeedsWrites = unkept && (held || blocks) || held && !has(store.Inodes)
+		r.NeedsSeeks = unkept && sampled && !blocks
+	})
+	return r
 }

@@ -70,7 +70,7 @@ func (e *Epoch) PassLosses(to job.Epoch, notes []string) error {
 		if recorded[text] {
 			continue
 		}
-		if err := before.Note(Record(Losses, vfs.HandleID([]byte(text))), shorten(text)); err != nil {
+		if err := before.NoteDoubt(text); err != nil {
 			return err
 		}
 	}
@@ -105,3 +105,8 @@ func (e *Epoch) LoseFile(id vfs.ID, file string, why error) {
 // InDoubt begins the record in losses of a file that could not be read at the epoch. Its length is
 // restored, and nothing shows whether more has changed.
 const InDoubt = "? "
+
+// NoteDoubt has each rollback report a line that is about no known file.
+func (e *Epoch) NoteDoubt(text string) error {
+	return e.Note(Record(Losses, vfs.HandleID([]byte(text))), shorten(text))
+}

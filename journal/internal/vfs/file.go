@@ -185,9 +185,16 @@ func (d Dir) Close() {
 	}
 }
 
+// errTooDeep is no errno, as the program's own call may well succeed.
+var errTooDeep = errors.New("its path has over 4096 bytes; use a flatter tree")
+
 // PathOf returns where the file behind a descriptor is now, as the kernel knows it.
 func PathOf(fd int) (string, error) {
-	return ReadLink(unix.AT_FDCWD, procfs.OwnFD(fd))
+	path, err := ReadLink(unix.AT_FDCWD, procfs.OwnFD(fd))
+	if errors.Is(err, unix.ENAMETOOLONG) {
+		err = errTooDeep
+	}
+	return path, err
 }
 
 // ReadLink is readlinkat(2).

@@ -79,7 +79,7 @@ func (p *Processes) startInit(ctx context.Context) (*sandbox.Sandbox, error) {
 	init, err := sandbox.Launch(ctx, sandbox.Config{
 		Spec: sandbox.Spec{
 			Host: host, Binds: binds, Covers: p.covers(), Masked: masked, Home: homeIn(p.cfg.Spec.Env), Confine: true,
-			Kept: witness.Kept{Trees: append(own, remote.Dir), Dirs: []string{podTmp}}, Linger: linger,
+			Kept: witness.Kept{Trees: append(own, remote.Dir), Dirs: []string{podTmp}}, Linger: linger, PIDLimit: p.cfg.Spec.PIDs.Limit(),
 		},
 		Cmd: cmd, Owner: new(sandbox.Owner(p.cfg.Owner)), Exits: p.exits, KillLimit: initGone, Calls: calls,
 	})

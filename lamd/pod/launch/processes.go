@@ -240,7 +240,7 @@ func (p *Processes) startRank(ctx context.Context, id job.Rank, null *os.File) (
 	// The kernel shares the processors among sessions (sched(7), autogroup): in a single session, all
 	// ranks of a node together would get no more than any other process of the machine.
 	spec := pid1.Spec{
-		PID: wanted, Path: prog.Argv[0], Argv: prog.Words(), Env: rankEnv(p.cfg.Spec, id, p.cfg.Local, tmp, p.cfg.Network.Interface()), Dir: prog.Dir, CPUs: home,
+		PID: wanted, Drawn: true, Path: prog.Argv[0], Argv: prog.Words(), Env: rankEnv(p.cfg.Spec, id, p.cfg.Local, tmp, p.cfg.Network.Interface()), Dir: prog.Dir, CPUs: home,
 		Session: true, Umask: defaultUmask, Stopped: true,
 	}
 	if has := p.cfg.Spec.Inherited; has != nil {

@@ -71,7 +71,7 @@ func (pc *podCapture) run(ctx context.Context, procs []*tree.Process, times timi
 		if err != nil {
 			return fmt.Errorf("next process id: %w", err)
 		}
-		pc.snap.Shared.NextPID = pids.Next
+		pc.snap.Shared.NextPID, pc.snap.Shared.EndedPIDs = pids.Next, pids.Ended
 	}
 	pc.snap.describe(pc.files)
 	pc.snap.identifyDirs()

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/lampause/lampause/internal/kernel/limits"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/process/ptrace"
@@ -29,7 +31,7 @@ func readCapacity(tracers int) *capacity {
 		c.most, c.advice = l.Max/each, fmt.Sprintf("raise ulimit -Hn from %d to %d or more for each", l.Max, each+1)
 	}
 	// The rest is for the threads that the runtime starts while others are in system calls.
-	free, limit := countFreeThreads()
+	free, limit := limits.CountFreeThreads(2 * maxTracers)
 	if most := uint64(int64(tracers) + max(0, free/2-4, free-int64(ptrace.Concurrency()))); most < c.most {
 		c.most, c.advice = most, fmt.Sprintf("it takes a thread for each, so raise %s", limit)
 	}

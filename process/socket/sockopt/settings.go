@@ -89,7 +89,7 @@ func (s Socket) filter() (program, why string, err error) {
 
 // writeDevice binds the socket to its interface.
 func (s Socket) writeDevice(want map[string]string) error {
-	if s.Kind&(inet|Raw|Packet) == 0 || s.New && want[device] == "" {
+	if s.Kind&(inet|Unconnected|Raw|Packet) == 0 || s.New && want[device] == "" {
 		return nil
 	}
 	have, err := s.Sys.SockString(s.FD, unix.SOL_SOCKET, unix.SO_BINDTODEVICE)

@@ -81,7 +81,7 @@ func socketOptions() []option {
 		{name: "incoming_cpu", level: unix.SOL_SOCKET, opt: unix.SO_INCOMING_CPU, on: passive}, // elsewhere the kernel changes it
 		{name: "zerocopy", level: unix.SOL_SOCKET, opt: unix.SO_ZEROCOPY, on: inet},
 		{name: "rxq_ovfl", level: unix.SOL_SOCKET, opt: unix.SO_RXQ_OVFL, on: UDP},
-		{name: "no_check", level: unix.SOL_SOCKET, opt: unix.SO_NO_CHECK, on: UDP},
+		{name: "no_check", level: unix.SOL_SOCKET, opt: unix.SO_NO_CHECK, on: all},
 		{name: "select_err_queue", level: unix.SOL_SOCKET, opt: unix.SO_SELECT_ERR_QUEUE, on: UDP},
 		{name: "passcred", level: unix.SOL_SOCKET, opt: unix.SO_PASSCRED, on: Unix | Netlink},
 		{name: "passsec", level: unix.SOL_SOCKET, opt: unix.SO_PASSSEC, on: Unix},

@@ -1,4 +1,4 @@
-package tree
+package limits
 
 import (
 	"fmt"
@@ -13,13 +13,13 @@ import (
 	"github.com/lampause/lampause/internal/kernel/procfs"
 )
 
-// countFreeThreads returns how many more threads this process may start, and names the limit that decides. The
-// Go runtime ends the process if a thread cannot be started.
-func countFreeThreads() (free int64, limit string) {
+// CountFreeThreads returns how many more threads this process may start, and names the limit that decides. A result above
+// enough may be too small. The Go runtime ends the process if a thread cannot be started.
+func CountFreeThreads(enough int64) (free int64, limit string) {
 	free = math.MaxInt32
 	var l unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NPROC, &l) == nil && l.Cur < math.MaxInt32 && !isRealRoot() {
-		free, limit = int64(l.Cur)-countUserThreads(int64(l.Cur)-2*maxTracers), fmt.Sprint("ulimit -u from ", l.Cur)
+		free, limit = int64(l.Cur)-countUserThreads(int64(l.Cur)-enough), fmt.Sprint("ulimit -u from ", l.Cur)
 	}
 	for _, g := range procfs.OwnCgroups(os.DirFS("/"), "pids") { // limits that cannot be read count as none
 		for dir := "/" + g.Dir; len(dir) > len(g.Top); dir = path.Dir(dir) {
