@@ -95,6 +95,10 @@ f = os.open('../f', os.O_RDWR | os.O_CREAT); os.write(f, b'0'); fcntl.fcntl(f, f
 os.system('gate 1'); was = os.pread(f, 1, 0); os.pwrite(f, b'1', 0); os.system('gate 2'); print(was)"`,
 		},
 		{
+			name: "open file renamed and written", prints: "2", steps: "at 1 | checkpoint | crash | pass 1",
+			script: `echo 1 >draft; exec 7<>draft; mv draft final; echo 2 >final; gate 1; cat final`,
+		},
+		{
 			name: "link count", before: "mkdir ../store ../old; seq 9999 >../store/mesh; ln ../store/mesh ../old", prints: "1",
 			script: `rm -r ../old; stat -c %h ../store/mesh`,
 		},
@@ -210,7 +214,7 @@ func TestProcesses(t *testing.T) {
 func TestOlderKernel(t *testing.T) {
 	tier.Engine(t)
 	sitetest.Imitate(t, "rhel8")
-	tell(t, []story{inputStories()[0], inputStories()[5], fileStories()[3], fileStories()[6], fileStories()[7], processStories()[0], overwriteStories()[0]})
+	tell(t, []story{inputStories()[0], inputStories()[5], fileStories()[4], fileStories()[7], fileStories()[8], processStories()[0], overwriteStories()[0]})
 }
 
 // tell plays each story without lampause, and with it.

@@ -45,8 +45,9 @@ var concerns = map[string][]string{
 	},
 	"journal/ internal/files/aside/ intercept/sigtrace/ engine/undo/": {
 		"journal *", "journal/witness *", "test/e2e TestSamePromisesAtOtherSites", "test/cpython *", "test/e2e Test*File*", "batch/internal/carry Test*Killed*",
-		"test/e2e TestLateStepsRollBack",
+		"test/e2e TestLateStepsRollBack", "test/results *",
 	},
+	"intercept/": {"test/handlers *", "test/results *"},
 	"batch/ cli/cmdline/": {
 		"batch/internal/carry *", "batch/internal/script *", "batch/internal/slurmjob *", "test/schedulers *", "test/workflows *",
 	},

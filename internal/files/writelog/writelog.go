@@ -4,6 +4,7 @@
 package writelog
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"io/fs"
@@ -37,6 +38,9 @@ func Create(dir string) *Writer {
 // Wrote records that the program creates or changes path.
 func (w *Writer) Wrote(path string) { w.add("+", path) }
 
+// Changed is Wrote for a write that is noticed late, or through a descriptor. It does not undo the removal of that name.
+func (w *Writer) Changed(path string) { w.add("", path) }
+
 // Removed records that the program removes or renames path.
 func (w *Writer) Removed(path string) { w.add("-", path) }
 
@@ -46,6 +50,10 @@ func (w *Writer) add(sign, path string) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if sign == "" && w.last[path] == "-" {
+		return
+	}
+	sign = cmp.Or(sign, "+")
 	// In a full log, known paths can still become removed: else they would seem lost.
 	if last := w.last[path]; last == sign || w.entries >= maxEntries && last != "+" {
 		return

@@ -28,7 +28,7 @@ func (v *Volume) newWatcher(e *Epoch) *access.Watcher {
 		flags |= unix.O_DSYNC
 	}
 	cfg := access.Config{
-		Tick: v.tick(), Shared: !v.Store.Alone, Failed: e.Store.Untrack, Written: v.logWritten, Closed: v.Store.Neighbours.AppendedUpTo,
+		Tick: v.tick(), Shared: !v.Store.Alone, Failed: e.Store.Untrack, Written: func(path string) { v.writeLog().Changed(path) }, Closed: v.Store.Neighbours.AppendedUpTo,
 		Appends: func(f access.File, path string) { e.Store.Appending(f, path) },
 		Stale:   func() bool { return store.IsRetired(lock, unix.AT_STATX_FORCE_SYNC) },
 		Create: func() (*os.File, error) {
