@@ -13,6 +13,9 @@ import (
 
 // stopped handles a stop of a tracee.
 func (t *Tracer) stopped(tid int, ws unix.WaitStatus) {
+	if t.awaitsParent(tid, ws) {
+		return
+	}
 	t.listening.Delete(tid)
 	if int(ws)>>16 == kernel.EventExec {
 		t.unthrottleAfterExec(tid)
@@ -135,7 +138,8 @@ func (t *Tracer) forget(tid int) {
 	t.threads.Forget(tid)
 	t.listening.Delete(tid)
 	delete(t.delivered, tid)
-	delete(t.throttled, tid)
+	delete(t.forking.inherited, tid)
+	t.dropThrottle(tid)
 }
 
 // ended handles the end of a thread.

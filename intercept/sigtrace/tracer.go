@@ -47,7 +47,8 @@ type Tracer struct {
 
 	delivered map[int]delivery   // by thread
 	throttled map[int]*throttled // by thread
-	holds     map[int]*Hold      // by thread
+	forking   forking
+	holds     map[int]*Hold // by thread
 	holdsUsed bool
 }
 
@@ -67,6 +68,7 @@ func start(announced func(nr uint64, args [6]uint64) bool, editor Editor, calls 
 	t := &Tracer{
 		announced: announced, calls: calls, threads: ptrace.NewResident(thread), editor: editor,
 		moving: map[int]*process{}, delivered: map[int]delivery{}, throttled: map[int]*throttled{}, holds: map[int]*Hold{},
+		forking: forking{inherited: map[int]uint64{}},
 	}
 	if calls != nil {
 		calls.t, calls.own, t.threads.Filtered = t, map[int]ownFilters{}, map[int]bool{}

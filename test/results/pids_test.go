@@ -87,6 +87,16 @@ func TestProcessIDsDiffer(t *testing.T) {
 	})
 }
 
+func TestForksUnderAFastTimer(t *testing.T) {
+	tier.Engine(t)
+	ticks := progtest.Build(t, "testdata/ticks.c")
+	onKernels(t, func(t *testing.T, programs string) {
+		if s := newStage(t, programs, ticks, false); s.play(nil) != 0 {
+			t.Error(s.read("job.err"))
+		}
+	})
+}
+
 // TestPIDFile: a job waits for the holder of a pid file, whether that is a job or not, and also after a restart.
 func TestPIDFile(t *testing.T) {
 	tier.Engine(t)

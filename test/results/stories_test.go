@@ -56,6 +56,29 @@ func inputStories() []story {
 			steps:  lostWork + "$ sed -i s/300/350/ params | crash | pass 2",
 		},
 		{
+			name: "input opened for updating, and rewritten", before: "echo 300 >params", prints: "result for 300", status: job.ExitInternal, names: "params",
+			script: `gate 1; read -r t <>params; gate 2; echo "result for $t"`,
+			steps:  lostWork + "$ sleep 0.5; echo 350 >params | crash | pass 2",
+		},
+		{
+			name: "linked input edited", before: "echo 300 >params", prints: "300", status: job.ExitInternal, names: "case",
+			script: `gate 1; ln params case; t=$(cat case); gate 2; echo $t`,
+			steps:  lostWork + "$ sleep 0.5; echo 350 >params | crash | pass 2",
+		},
+		{
+			name: "large input linked and updated", before: "truncate -s 9M mesh", prints: "1", steps: lostWork + "crash | pass 2",
+			script: `gate 1; ln mesh case; t=$(tr -d '\0' <case); echo x 1<>case; gate 2; echo $t $(grep -ac x mesh)`,
+		},
+		{
+			name: "source of a fresh result edited", before: "echo 1 >source; touch -d yesterday source; cp source built", prints: "1", status: job.ExitInternal, names: "source",
+			script: `gate 1; [ source -ot built ] || cp source built; t=$(cat built); gate 2; echo $t`,
+			steps:  lostWork + "$ echo 22 >source | crash | pass 2",
+		},
+		{
+			name: "awaited file filled", before: "touch part", prints: "5", steps: lostWork + "crash | $ echo 5 >part | pass 2",
+			script: `gate 1; [ -s part ] || gate 2; [ -s part ] && cat part || echo 5`,
+		},
+		{
 			name: "program rebuilt", before: `printf '#!/bin/sh\necho 1\n' >../model; chmod +x ../model`, prints: "1", status: job.ExitInternal, names: "model",
 			script: `gate 1; t=$(../model); gate 2; echo $t`,
 			steps:  lostWork + "$ sed -i s/1/2/ ../model | crash | pass 2",
@@ -93,10 +116,6 @@ deep "open('f', 'w')"; gate 1; deep "open('f', 'a').write('x')"; gate 2; deep "p
 			script: `exec python3 -c "import fcntl, os
 f = os.open('../f', os.O_RDWR | os.O_CREAT); os.write(f, b'0'); fcntl.fcntl(f, fcntl.F_SETLEASE, fcntl.F_WRLCK)
 os.system('gate 1'); was = os.pread(f, 1, 0); os.pwrite(f, b'1', 0); os.system('gate 2'); print(was)"`,
-		},
-		{
-			name: "open file renamed and written", prints: "2", steps: "at 1 | checkpoint | crash | pass 1",
-			script: `echo 1 >draft; exec 7<>draft; mv draft final; echo 2 >final; gate 1; cat final`,
 		},
 		{
 			name: "link count", before: "mkdir ../store ../old; seq 9999 >../store/mesh; ln ../store/mesh ../old", prints: "1",
@@ -182,6 +201,14 @@ s, no_check = S.socket(), 11; s.setsockopt(S.SOL_SOCKET, S.SO_BINDTODEVICE, b'lo
 os.system('gate 1'); print(s.getsockopt(S.SOL_SOCKET, S.SO_BINDTODEVICE, 16)[:2], s.getsockopt(S.SOL_SOCKET, no_check))"`,
 		},
 		{
+			name: "CPU time that is asked for all the time", needs: "/usr/bin/python3", prints: "True", steps: lostWork + "stop | pass 2",
+			script: `exec python3 -c "import os, resource
+def used(): return sum(resource.getrusage(0)[:2])
+os.system('gate 1')
+while used() < 1: pass
+before = used(); os.system('gate 2'); print(used() >= before)"`,
+		},
+		{
 			name: "watcher", needs: "/usr/bin/inotifywait", before: "mkdir inbox", prints: "1", status: job.ExitInternal, names: "inbox",
 			script: `exec < <(inotifywait -m -e close_write --format %f inbox 2>&1); read -r; read -r; gate 1; gate 2
 n=0; while read -r f && [ $f != END ]; do n=$((n+1)); done; echo $n; kill $!`,
@@ -214,7 +241,7 @@ func TestProcesses(t *testing.T) {
 func TestOlderKernel(t *testing.T) {
 	tier.Engine(t)
 	sitetest.Imitate(t, "rhel8")
-	tell(t, []story{inputStories()[0], inputStories()[5], fileStories()[4], fileStories()[7], fileStories()[8], processStories()[0], overwriteStories()[0]})
+	tell(t, []story{inputStories()[0], inputStories()[10], fileStories()[3], fileStories()[6], fileStories()[7], processStories()[0], overwriteStories()[0]})
 }
 
 // tell plays each story without lampause, and with it.

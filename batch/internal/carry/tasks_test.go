@@ -87,15 +87,24 @@ func launchersAreAsInPlainScript(t *testing.T, c *slurmtest.Cluster) {
 		"eval \"$(lam protect)\"\nOPEN='mpirun --spares 1' HYDRA=mpirun SRUN='lam srun --lam-quiet'", commands)
 }
 
-// resumesTasksOfRelease: a release has run two tasks to their end, and stored an MPI program. Its image names an
-// old kernel, or the job would end with release.LackOfPages.
+// resumesTasksOfRelease: a release has run two tasks to their end, and stored an MPI program.
 func resumesTasksOfRelease(t *testing.T, c *slurmtest.Cluster) {
 	old, err := os.ReadFile(filepath.Join(release.Second.Programs(t), "lam"))
 	formattest.Must(t, err, os.WriteFile(filepath.Join(c.Dir, "lam"), old, 0o755))
-	resumed(t, c, c.Submit("#!/bin/bash\n! grep -qs waiting ranks || touch reached\n"+shortRuns+`lam="setarch --uname-2.6 ../lam"; [ ! -e ../open ] || lam=$PWD/../../lam
+	id := c.Submit("#!/bin/bash\n! grep -qs waiting ranks || touch reached\n"+shortRuns+`lam=../lam; [ ! -e ../open ] || lam=$PWD/../../lam
 $lam srun mktemp task.XXXXXX >/dev/null
 $lam srun ranks.mpich await ../open >../ranks
-ls task.* | wc -l; grep -o " is.*" ../ranks | sort
-`, "--output=out", "--nodes=1", "--ntasks=2", "--time=20"))
-	wantOutput(t, filepath.Join(c.Dir, "out"), "2\n is rank 0 of 2, 2 here, sum 1\n is rank 1 of 2, 2 here, sum 1\n")
+`, "--output=out", "--nodes=1", "--ntasks=2", "--time=20")
+	state, said := "COMPLETED", says(t, c, id, "COMPLETED", "FAILED")
+	if release.Second.MayLackPages() {
+		state = "FAILED"
+	}
+	if got := c.Job(id)["JobState"]; got != state || !strings.Contains(said, "goes on from checkpoint") || strings.Contains(said, release.LackOfPages) != (state == "FAILED") {
+		t.Fatalf("%s, want %s:\n%s", got, state, said)
+	}
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", `ls */task.* | wc -l; grep -o " is.*" ranks | sort`)
+	cmd.Dir = c.Dir
+	if got, err := cmd.Output(); err != nil || string(got) != "2\n is rank 0 of 2, 2 here, sum 1\n is rank 1 of 2, 2 here, sum 1\n" {
+		t.Errorf("%v:\n%s", err, got)
+	}
 }

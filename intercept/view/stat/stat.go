@@ -5,12 +5,14 @@ package stat
 import (
 	"cmp"
 	"errors"
+	"path"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lampause/lampause/intercept"
 	"github.com/lampause/lampause/internal/files/fileid"
+	"github.com/lampause/lampause/internal/files/syspath"
 	"github.com/lampause/lampause/internal/files/unmapped"
 	"github.com/lampause/lampause/internal/kernel"
 	"github.com/lampause/lampause/internal/kernel/arch"
@@ -21,6 +23,7 @@ type Journal interface {
 	IsNoticeable() bool
 	CountOwnLinks(fd int, st *unix.Statx_t) int
 	IsLeftover(fd int, st *unix.Statx_t) bool
+	NoteStatus(fd int, st *unix.Statx_t)
 }
 
 // Handler answers the stat calls. The zero value intercepts nothing.
@@ -101,7 +104,7 @@ func (h *Handler) Handle(c *intercept.Call) bool {
 	if !ok {
 		return h.hideLeftover(c)
 	}
-	if !h.Owners && h.table.Load() == nil && h.noticeable() == nil {
+	if !h.Owners && h.table.Load() == nil && h.noticeable() == nil && !(h.Journal != nil && q.mayBeInput(c)) {
 		c.Continue()
 		return true
 	}
@@ -194,6 +197,9 @@ func (h *Handler) look(c *intercept.Call, q *request, journal Journal, st *unix.
 	if journal != nil && name != "" && journal.IsLeftover(fd, st) {
 		return false, errLeftover
 	}
+	if journal != nil && mayBeInput(name) {
+		journal.NoteStatus(fd, st)
+	}
 	if journal != nil && (name == "" || st.Nlink > 1) {
 		links := uint32(journal.CountOwnLinks(fd, st))
 		st.Nlink, changed = st.Nlink-min(links, st.Nlink), links > 0
@@ -226,3 +232,11 @@ func (q *request) readName(c *intercept.Call) (name string, err error) {
 	}
 	return name, nil
 }
+
+func (q *request) mayBeInput(c *intercept.Call) bool {
+	name, _ := q.readName(c) // then the call fails
+	return mayBeInput(name)
+}
+
+// mayBeInput reports whether a path may be that of a file whose changes would concern the job's result.
+func mayBeInput(name string) bool { return name != "" && !syspath.OfSystem(path.Clean(name)) }

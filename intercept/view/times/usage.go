@@ -30,17 +30,26 @@ type recentUsage struct {
 	clock   time.Duration // its CPU clock then
 	since   time.Time
 	amended int // since then
+
+	userShare float64 // of its real time, then
 }
 
-// addTimes corrects a struct rusage of the caller. floor has the least times to show.
-func (r request) addTimes(at uint64, before tasktime.CPU, floor *unix.Rusage) (usage unix.Rusage, err error) {
+// split divides a total time into user time and system time, so that neither is less than before.
+func (u *recentUsage) split(total, user int64) (utime, stime unix.Timeval) {
+	user = max(u.usage.Utime.Nano(), min(user, total-u.usage.Stime.Nano()))
+	return unix.NsecToTimeval(user), unix.NsecToTimeval(max(u.usage.Stime.Nano(), total-user))
+}
+
+// addTimes corrects a struct rusage of the caller. The times are no less than the last ones.
+func (r request) addTimes(at uint64, before tasktime.CPU, last *recentUsage) (usage unix.Rusage, err error) {
 	raw := make([]byte, binary.Size(usage))
 	if err := r.Read(at, raw); err != nil {
 		return usage, err
 	}
 	_, _ = binary.Decode(raw, binary.NativeEndian, &usage) // the sizes agree
-	usage.Utime = unix.NsecToTimeval(max(usage.Utime.Nano()+int64(duration(before.User)), floor.Utime.Nano()))
-	usage.Stime = unix.NsecToTimeval(max(usage.Stime.Nano()+int64(duration(before.System)), floor.Stime.Nano()))
+	user, system := usage.Utime.Nano()+int64(duration(before.User)), usage.Stime.Nano()+int64(duration(before.System))
+	last.userShare = float64(user) / float64(max(user+system, 1))
+	usage.Utime, usage.Stime = last.split(user+system, user)
 	_, _ = binary.Encode(raw, binary.NativeEndian, &usage) // likewise
 	return usage, r.Write(at, raw)
 }
@@ -68,7 +77,7 @@ func (r request) answerUsage() bool {
 		return r.answerOwnUsage(who, task.Thread)
 	}
 	before := r.table.SumChildren(proc, who.id)
-	return r.amend(func(r request, _ int) { _, _ = r.addTimes(r.Args[1], before, &unix.Rusage{}) }) // else it has been killed
+	return r.amend(func(r request, _ int) { _, _ = r.addTimes(r.Args[1], before, &recentUsage{}) }) // else it has been killed
 }
 
 func (r request) answerOwnUsage(who asker, before tasktime.CPU) bool {
@@ -86,7 +95,7 @@ func (r request) answerOwnUsage(who asker, before tasktime.CPU) bool {
 		if time.Since(last.since) > recentFor {
 			last.since, last.amended = time.Now(), 0
 		}
-		usage, err := r.addTimes(r.Args[1], before, &last.usage)
+		usage, err := r.addTimes(r.Args[1], before, last)
 		if clock, failed := readClock(who.id, who.clock); err == nil && failed == nil {
 			last.usage, last.clock, last.amended = usage, clock, last.amended+1
 		}
@@ -106,7 +115,9 @@ func (h *Handler) repeatUsage(who asker) (unix.Rusage, bool) {
 		return unix.Rusage{}, false
 	}
 	used := (clock - last.clock).Truncate(time.Microsecond)
-	last.usage.Utime, last.clock = unix.NsecToTimeval(last.usage.Utime.Nano()+int64(used)), last.clock+used
+	total := last.usage.Utime.Nano() + last.usage.Stime.Nano() + int64(used)
+	last.usage.Utime, last.usage.Stime = last.split(total, time.Duration(float64(total)*last.userShare).Truncate(time.Microsecond).Nanoseconds())
+	last.clock += used
 	return last.usage, true
 }
 
@@ -129,7 +140,7 @@ func (r request) answerWait() bool {
 			at, child = r.Args[4], int(binary.NativeEndian.Uint32(raw[:]))
 		}
 		if children[child] {
-			_, _ = r.addTimes(at, r.table[child].Process.Plus(r.table.SumChildren(proc, child)), &unix.Rusage{}) // else it has been killed
+			_, _ = r.addTimes(at, r.table[child].Process.Plus(r.table.SumChildren(proc, child)), &recentUsage{}) // else it has been killed
 		}
 	})
 }

@@ -34,7 +34,8 @@ const (
 	mostSummed    = 64 << 20 // bytes in an epoch, counting each file as at least leastSummed
 	leastSummed   = 16 << 10
 
-	mostOpened = 1 << 22 // paths that an epoch remembers; beyond that, some are logged again
+	mostOpened   = 1 << 22 // paths that an epoch remembers; beyond that, some are logged again
+	mostStatuses = 1 << 16 // that an epoch logs
 	// flushDelay is how long a reading may stay in the cache of a file server's client.
 	flushDelay = 100 * time.Millisecond
 	// clockSkew is how far the clocks of two file systems may differ without costing more than time.
@@ -43,9 +44,10 @@ const (
 
 // readLog has the readings of this process in an epoch. Safe for concurrent use.
 type readLog struct {
-	summed atomic.Int64
-	begun  func() int64 // the time at which the epoch began, in nanoseconds
-	owed   func() (store.Readings, error)
+	summed   atomic.Int64
+	statuses atomic.Int64 // that were logged
+	begun    func() int64 // the time at which the epoch began, in nanoseconds
+	owed     func() (store.Readings, error)
 
 	mu      sync.Mutex
 	seed    maphash.Seed
@@ -79,6 +81,11 @@ func (l *readLog) markOpened(name string, mark bool) (first bool) {
 }
 
 func (l *readLog) add(e *store.Epoch, name string, r store.Reading) (err error) {
+	defer func() {
+		if err != nil && e.IsGone() { // that loss is reported
+			err = nil
+		}
+	}()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.file == nil {
@@ -155,25 +162,66 @@ func (r Reads) noteFirstRead(e *Epoch, name string) (changed bool, err error) {
 		return false, nil
 	}
 	var now store.Reading
+	isOwn := sync.OnceValue(func() bool { return r.hasChanged(e, name, in) })
 	switch recent := in.isRegular() && in.file.Ctime() > e.reads.begun()-int64(clockSkew); {
 	case aside.IsCache(in.path): // see playback's isSharedResult
-		if time.Since(time.Unix(0, in.file.Ctime())) < 24*time.Hour && !r.hasChanged(e, name, in) {
+		if time.Since(time.Unix(0, in.file.Ctime())) < 24*time.Hour && !isOwn() {
 			r.markNeeded(in.FD)
 		}
 		return false, nil
 	case in.isRegular() && !r.isInput(in.path):
-	case recent && r.hasChanged(e, name, in):
+	case recent && isOwn() && !r.isAsAtEpoch(in):
 	default:
 		now = r.describe(e, in, slices.ContainsFunc(lost, func(was store.Reading) bool { return was.Sum != 0 }))
-		changed = slices.ContainsFunc(lost, func(was store.Reading) bool { return r.differs(in, was, now) }) && !r.hasChanged(e, name, in) && !r.isWriting(in)
+		differs := func(was store.Reading) bool {
+			return r.differs(in, was, now) && (!isOwn() || was.Ino == now.Ino && r.isAsAtEpoch(in) && hasOtherContents(was, now))
+		}
+		if len(lost) == 0 {
+			lost = all[statusPrefix+in.path]
+			differs = func(was store.Reading) bool { return r.differs(in, was, now) && hasOtherContents(was, now) && !isOwn() }
+		}
+		changed = slices.ContainsFunc(lost, differs) && !r.isWriting(in)
 	}
 	if now.IsVoid() && len(lost) == 0 {
 		return false, nil
 	}
-	if err = e.reads.add(e.Store, name, now); e.Store.IsGone() && err != nil { // that loss is reported
-		err = nil
+	return changed, e.reads.add(e.Store, name, now)
+}
+
+// statusPrefix precedes the path in the reading of a status.
+const statusPrefix = "?"
+
+// NoteStatus follows stat(2) on the path of an open file. Programs such as make and Python read a source only if its status is
+// new, so that counts as a reading if repeated work opens the file. A file that is empty or has changed since the epoch is
+// rather one that the job waits for.
+func (r Reads) NoteStatus(fd int, st *unix.Statx_t) {
+	if st.Mode&unix.S_IFMT != unix.S_IFREG || st.Size == 0 || st.Mask&unix.STATX_MTIME == 0 {
+		return
 	}
-	return changed, err
+	defer r.j.Share()()
+	if len(r.j.Volumes) == 0 {
+		return
+	}
+	r.j.Volumes[0].InEpoch(func(e *Epoch) {
+		f := vfs.File{Stat: *st}
+		if f.Stamp().Mtime > e.reads.begun() || e.reads.statuses.Load() >= mostStatuses {
+			return
+		}
+		if name, err := vfs.PathOf(fd); err == nil && e.reads.markOpened(statusPrefix+name, true) && r.isInput(name) {
+			e.reads.statuses.Add(1)
+			_, mount, _ := vfs.Identify(fd, "") // else it has no journal
+			was := store.Reading{Ino: st.Ino, Size: st.Size, Mtime: f.Stamp().Mtime, Ctime: f.Ctime(), Boot: r.findBoot(fd, mount)}
+			_ = e.reads.add(e.Store, statusPrefix+name, was) // the next open reports a log that fails
+		}
+	})
+}
+
+// findBoot returns store.Reading.Boot for an open file.
+func (r Reads) findBoot(fd, mount int) string {
+	if !r.hasJournal(mount) && filesys.KindOf(fd).Local() {
+		return vfs.BootID()
+	}
+	return ""
 }
 
 // input is what a path leads to.
@@ -200,9 +248,9 @@ func findInput(name string) input {
 
 func (in input) isRegular() bool { return in.file.Is(unix.S_IFREG) }
 
-// hasJournal reports whether the job's changes to a file are recorded.
-func (r Reads) hasJournal(in input) bool {
-	return slices.ContainsFunc(r.j.Volumes, func(v *Volume) bool { return v.Store.Reaches(in.file.Mount) && !v.Store.LogOnly })
+// hasJournal reports whether the job's changes to the files of a mount are recorded.
+func (r Reads) hasJournal(mount int) bool {
+	return slices.ContainsFunc(r.j.Volumes, func(v *Volume) bool { return v.Store.Reaches(mount) && !v.Store.LogOnly })
 }
 
 // describe returns the reading of a file. wanted asks for its sum beyond the budget.
@@ -211,9 +259,7 @@ func (r Reads) describe(e *Epoch, in input, wanted bool) store.Reading {
 		return store.Reading{}
 	}
 	now := store.Reading{Ino: in.file.Stat.Ino, Size: in.file.Stat.Size, Mtime: in.file.Stamp().Mtime, Ctime: in.file.Ctime()}
-	if !r.hasJournal(in) && filesys.KindOf(in.FD).Local() {
-		now.Boot = vfs.BootID()
-	}
+	now.Boot = r.findBoot(in.FD, in.file.Mount)
 	if now.Size <= largestSummed && (e.reads.summed.Add(max(int64(now.Size), leastSummed)) <= mostSummed || wanted) {
 		now.Sum, _ = sumFile(vfs.PathIn(in.FD, ""), int64(now.Size)) // then it goes by its status
 	}
@@ -242,14 +288,33 @@ func (r Reads) differs(in input, was, now store.Reading) bool {
 	case was.Size != now.Size || was.Mtime != now.Mtime:
 		return true
 	}
-	return (was.Ino != now.Ino || was.Ctime != now.Ctime) && r.hasJournal(in) // else a rollback may have made it anew
+	return (was.Ino != now.Ino || was.Ctime != now.Ctime) && r.hasJournal(in.file.Mount) // else a rollback may have made it anew
+}
+
+// hasOtherContents is differs for a file whose ctime says nothing.
+func hasOtherContents(was, now store.Reading) bool {
+	return was.Sum != 0 && now.Sum != 0 || was.Size != now.Size || was.Mtime != now.Mtime
+}
+
+// isAsAtEpoch reports whether the job has a record of a file, and yet not changed its contents: it has linked it, or opened it
+// for updating. A playback puts others' changes to such a file into that record.
+func (r Reads) isAsAtEpoch(in input) (same bool) {
+	for _, v := range r.j.Volumes {
+		if id, _, err := v.Store.At(in.FD).Identify(""); err == nil && v.Store.Reaches(in.file.Mount) {
+			v.InEpoch(func(e *Epoch) {
+				a, err := e.Store.Attributes(id)
+				same = same || err == nil && a.Size == in.file.Stamp().Size && a.Stamp().Mtime == in.file.Stamp().Mtime
+			})
+		}
+	}
+	return same
 }
 
 // hasChanged reports whether the job has changed a file, or a name on the way to it, since the epoch: maybe in lost work.
 func (r Reads) hasChanged(e *Epoch, name string, in input) bool {
 	paths := slices.Compact([]string{filepath.Clean(name), in.path})
 	return slices.ContainsFunc(paths, func(name string) bool {
-		return r.j.outside.HasWritten(name) && !r.hasJournal(in) || slices.ContainsFunc(r.j.Volumes, func(v *Volume) bool {
+		return r.j.outside.HasWritten(name) && !r.hasJournal(in.file.Mount) || slices.ContainsFunc(r.j.Volumes, func(v *Volume) bool {
 			return v.Store.Has(e.Store.N) && playback.New(v.Store, r.j.Stores, job.ConflictLeave).Touched(e.Store.N, name)
 		})
 	})

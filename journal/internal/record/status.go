@@ -119,3 +119,6 @@ func (s Status) ListShortages() (notes []job.Note) {
 	}
 	return notes
 }
+
+// NoteStatus is that of Reads.
+func (s Status) NoteStatus(fd int, st *unix.Statx_t) { Reads(s).NoteStatus(fd, st) }

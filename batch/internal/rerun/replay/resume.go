@@ -18,6 +18,8 @@ import (
 const (
 	// trapTime is how long after the last recording of a run its script may still have been cleaning up.
 	trapTime = 5 * time.Minute
+	// loopTime is how long before a call a change is surely that of the loop which repeats it.
+	loopTime = time.Second
 	// How far the times of files may be off: by a timer tick, or by rounding and other servers' clocks.
 	localSlack, remoteSlack = 10 * time.Millisecond, 2 * time.Second
 )
@@ -87,6 +89,8 @@ func (h *History) recordBetweenRuns(c change, trapped bool) {
 		} else if f == nil || !f.writtenBy(byScript, byProgram) { // the journal takes it back to the step's start
 			h.add(c, byProgram)
 		}
+	case h.call.Looped && killed && c.step == "" && f != nil && !f.Output && at < h.now-int64(loopTime+slack(h.call.Store)):
+		h.doubt(c, "was changed around the time when the last run was killed, by the script or by somebody else")
 	case c.step != "", f != nil && f.Output && c.now.exists() && (killed && h.isOpen(c.path) || !inThisRun && f.latest().isPrefixOf(c.path, c.now)):
 		h.add(c, byProgram)
 	case inThisRun:
