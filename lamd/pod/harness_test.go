@@ -23,6 +23,7 @@ import (
 	"github.com/lampause/lampause/internal/api/apierror"
 	"github.com/lampause/lampause/internal/api/podapi"
 	"github.com/lampause/lampause/internal/api/trust"
+	"github.com/lampause/lampause/internal/kernel/procfs"
 	"github.com/lampause/lampause/job"
 	"github.com/lampause/lampause/lamd/peer/podconn"
 	"github.com/lampause/lampause/lamd/pod/record"
@@ -357,4 +358,9 @@ func (p *testPod) outputFrom(r job.Rank, fd int) (int64, string) {
 		}
 		b.Write(f.Data)
 	}
+}
+
+// seedPIDs has the ranks numbered from job.FirstPID, in place of ids of the node.
+func (h *harness) seedPIDs() {
+	h.spec.PIDs = job.PIDs{Base: job.FirstPID, Max: procfs.PIDMax(), Seeded: true}
 }

@@ -148,6 +148,7 @@ func TestInsideOfPod(t *testing.T) {
 		script := `echo pid $$; grep -E 'Cap(Eff|Prm|Bnd|Amb)' /proc/self/status; ls /proc/self/fd | tr '\n' ' '; echo
 			umask; cat /proc/1/comm; hostname; touch /dev/shm/mine $TMPDIR/mine && ls /dev/shm; ls /proc | grep -c '^[0-9]'; id -u; id -g`
 		h := newHarness(t, 1, 1, "/bin/sh", "-c", script)
+		h.seedPIDs()
 		h.startAll()
 		wantOK(t, h.waitAll(runLimit), 1)
 		out := h.pods[0].output(0, 1)

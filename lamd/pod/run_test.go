@@ -38,6 +38,7 @@ func wantOK(t *testing.T, exits map[job.Rank]job.Exit, n int) {
 func TestOnePodTwoRanks(t *testing.T) {
 	inCluster(t, func(t *testing.T) {
 		h := newHarness(t, 1, 2, compile(t, "hello"))
+		h.seedPIDs()
 		h.startAll()
 		wantOK(t, h.waitAll(runLimit), 2)
 		for r := job.Rank(0); r < 2; r++ {
