@@ -17,11 +17,22 @@ func Findings(policy FilePolicy, notes []Note) []Note {
 			if policy == FilesUndo {
 				found = append(found, n)
 			}
+		case NoteCallback:
+			if !namesOnlyStopped(n.Text) {
+				found = append(found, n)
+			}
 		default:
 			found = append(found, n)
 		}
 	}
 	return found
+}
+
+// namesOnlyStopped recognises a note that releases up to 0.5 have stored with the jobs that they vacated. Those callbacks
+// have not failed: they run when their processes go on.
+func namesOnlyStopped(text string) bool {
+	stopped := strings.Count(text, " has not returned, as the process is stopped")
+	return stopped > 0 && stopped == strings.Count(text, `callback "`)
 }
 
 // Verdict returns the exit status of any command whose program ended with code, given the notes of all

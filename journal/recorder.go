@@ -17,8 +17,10 @@ const (
 	PlacePrefix = record.PlacePrefix
 	// ToEnd is the length of a write that may reach the end of its file.
 	ToEnd = record.ToEnd
-	// LargestAtEpoch and AllAtEpoch bound the files that Begin copies although they are open only for writing.
-	LargestAtEpoch, AllAtEpoch = record.LargestAtEpoch, record.AllAtEpoch
+	// LargestAtEpoch bounds each file that Begin copies although it is open only for writing.
+	LargestAtEpoch = record.LargestAtEpoch
+	// AllAtEpoch bounds them together.
+	AllAtEpoch = record.AllAtEpoch
 	// OutsideAttributes is a change of a file's attributes, for Journal.NoteOutside.
 	OutsideAttributes = record.OutsideAttributes
 )

@@ -148,7 +148,10 @@ func cloneProcess(ctx context.Context, f *Frozen, a CloneArgs) (child *Frozen, e
 
 // An injected clone(2) has CloneMark in an argument that the kernel ignores, or else neither an exit signal nor CLONE_THREAD.
 // So a seccomp filter can tell it from the program's, and leave the choice of its id alone.
-const CloneMarkArg, CloneMark = 5, 0x6c616d70
+const (
+	CloneMarkArg = 5
+	CloneMark    = 0x6c616d70
+)
 
 // clone injects that call, or clone3 to choose ids, into the leader and returns the new thread's id in our pid namespace. Only
 // the ptrace event reports that id: the call itself returns the id in the innermost namespace.
