@@ -13,8 +13,8 @@ import (
 )
 
 // A file that is too large to be copied at an epoch, and that a program seems only to append to,
-// may still be overwritten: a header is patched, or a table rewritten. No call announces that, so a
-// rollback detects it by samples of the file.
+// may still be overwritten: a header is patched, or a table rewritten. The witness has it copied before such
+// a call. Samples let a rollback detect a writer whose calls were not announced.
 const (
 	SampleCount = 16
 	sampleSize  = 4096
